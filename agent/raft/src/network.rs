@@ -36,11 +36,11 @@ use super::state_machine::{Content, Snapshot};
 use super::types::Vote;
 use super::wire::{
     Admission, Route, SnapshotPart, WireAppendResponse, WireSnapshotHead, WireTransfer,
-    WireVoteRequest, WireVoteResponse, encode_append,
+    WireVoteRequest, WireVoteResponse, put_append,
 };
 use super::{PeerNode, RaftId, TypeConfig, buffer};
 use crate::transport::{
-    self, Negotiated, Pool, Purpose, Reconnects, Versions, put_frame, read_frame, write_frame,
+    self, Negotiated, Pool, Purpose, Reconnects, Versions, read_frame, write_frame,
 };
 use agent_env::Env;
 
@@ -398,9 +398,8 @@ where
     let mut frame = Vec::new();
     let mut input = coalesce_commits(input);
     while let Some(request) = input.next().await {
-        put_frame(&mut frame, |out| encode_append(&request, out))?;
         let term = request.vote.leader_id.term;
-        drop(request);
+        let rest = put_append(request, &mut frame)?;
         // Recorded before it is written, so that the reader waits for the response or notices that the connection
         // broke.
         let at = InstantOf::<TypeConfig>::now();
@@ -409,6 +408,7 @@ where
         }
         // One write wakes the other side once.
         write.write_all(&frame).await?;
+        write.write_all(&rest).await?;
         write.flush().await?;
         buffer::empty(&mut frame, KEPT_FRAME_BYTES);
     }

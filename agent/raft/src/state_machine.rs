@@ -105,7 +105,7 @@ async fn apply_one(
         EntryPayload::Normal(payload) => {
             // The leader has checked these bytes, so the log is damaged or was written by a newer version. Skipping the
             // entry would make the servers' states differ.
-            let stamped = Stamped::decode(&payload.0).map_err(|error| {
+            let stamped = Stamped::decode_shared(&payload.0).map_err(|error| {
                 io::Error::new(
                     io::ErrorKind::InvalidData,
                     format!("log entry {}: {error}", entry.log_id.index),

@@ -13,7 +13,7 @@ mod pool;
 mod reconnects;
 mod versions;
 
-pub use frame::{MAX_FRAME, put_frame, read_frame, write_frame};
+pub use frame::{MAX_FRAME, put_frame, put_frame_start, read_frame, write_frame};
 pub use handshake::{Negotiated, accept, open};
 pub use mux::{Caller, Handler, IncomingCall, REPLACED_TIME_MAX, serve};
 pub use pool::Pool;

@@ -1,6 +1,9 @@
 //! Wire format of Raft's messages. Pure.
 
+use std::io;
+
 use bytes::{Buf as _, Bytes};
+use openraft::EntryPayload;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
     VoteRequest, VoteResponse,
@@ -9,9 +12,15 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::codec::{
-    Error, WireLogId, WireSnapshotMeta, WireVote, decode, decode_entry_shared, encode, encode_entry,
+    Error, WireLogId, WireSnapshotMeta, WireVote, decode, decode_entry, decode_entry_shared,
+    encode, encode_entry,
 };
-use super::{RaftId, TypeConfig};
+use super::{Payload, RaftId, TypeConfig};
+use crate::transport::put_frame_start;
+use agent_state::Stamped;
+
+/// Length in bytes up to which copying a command takes less time than another system call that sends it.
+const COPIED_BYTES_MAX: usize = 64 * 1024;
 
 /// Cluster, sender and receiver of a message.
 ///
@@ -217,8 +226,27 @@ impl From<WireAppendResponse> for StreamAppendResult<TypeConfig> {
     }
 }
 
-/// Encodes an append request into `out`: the header and each entry, all preceded by their length (`u32`).
-pub(super) fn encode_append(request: &AppendEntriesRequest<TypeConfig>, out: &mut Vec<u8>) {
+/// Appends the frame of an append request to `out`, and returns the rest of that frame: a large command at its end is not
+/// copied.
+pub(super) fn put_append(
+    mut request: AppendEntriesRequest<TypeConfig>,
+    out: &mut Vec<u8>,
+) -> io::Result<Bytes> {
+    let rest = match request.entries.last_mut().map(|entry| &mut entry.payload) {
+        Some(EntryPayload::Normal(Payload(last))) if last.len() > COPIED_BYTES_MAX => {
+            std::mem::take(last)
+        }
+        _ => Bytes::new(),
+    };
+    put_frame_start(out, rest.len(), |out| {
+        encode_append(&request, rest.len(), out);
+    })?;
+    Ok(rest)
+}
+
+/// Encodes an append request into `out`: the header and each entry, all preceded by their length (`u32`). The last entry
+/// goes on with `more` bytes.
+fn encode_append(request: &AppendEntriesRequest<TypeConfig>, more: usize, out: &mut Vec<u8>) {
     let head = encode(&AppendHead {
         vote: (&request.vote).into(),
         prev_log_id: request.prev_log_id.as_ref().map(Into::into),
@@ -227,21 +255,28 @@ pub(super) fn encode_append(request: &AppendEntriesRequest<TypeConfig>, out: &mu
     });
     out.extend_from_slice(&(head.len() as u32).to_le_bytes());
     out.extend_from_slice(&head);
-    for entry in &request.entries {
+    for (number, entry) in (1..).zip(&request.entries) {
         let at = out.len();
         out.extend_from_slice(&[0; 4]);
         encode_entry(entry, out);
-        let len = (out.len() - at - 4) as u32;
+        let is_last = number == request.entries.len();
+        let len = (out.len() - at - 4 + if is_last { more } else { 0 }) as u32;
         out[at..at + 4].copy_from_slice(&len.to_le_bytes());
     }
 }
 
-/// Decodes an append request. The entries share the memory of `bytes`.
+/// Decodes an append request. The entries share the memory of `bytes`, except for a large one among others: the state
+/// would keep all of them for as long as it has its value.
 pub(super) fn decode_append(mut bytes: Bytes) -> Result<AppendEntriesRequest<TypeConfig>, Error> {
     let head: AppendHead = decode(&take(&mut bytes)?)?;
     let mut entries = Vec::new();
     for _ in 0..head.entries {
-        entries.push(decode_entry_shared(&take(&mut bytes)?)?);
+        let entry = take(&mut bytes)?;
+        let is_copied = head.entries > 1 && entry.len() >= Stamped::SHARED_BYTES_MIN;
+        entries.push(match is_copied {
+            true => decode_entry(&entry)?,
+            false => decode_entry_shared(&entry)?,
+        });
     }
     if !bytes.is_empty() {
         return Err(Error::Trailing(bytes.len()));
@@ -269,7 +304,6 @@ fn take(bytes: &mut Bytes) -> Result<Bytes, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Payload;
     use openraft::entry::RaftEntry as _;
     use proptest::prelude::*;
 
@@ -298,7 +332,7 @@ mod tests {
     #[test]
     fn messages_have_the_form_of_release_0_1_0() {
         let mut wire = Vec::new();
-        encode_append(&append(), &mut wire);
+        encode_append(&append(), 0, &mut wire);
         let head: [u8; 15] = [11, 0, 0, 0, 1, 3, 7, 1, 1, 3, 4, 1, 3, 5, 2];
         let position = |index: u8| [3, 0, 0, 0, 0, 0, 0, 0, index, 0, 0, 0, 0, 0, 0, 0];
         let parts: [&[u8]; 6] = [
@@ -325,9 +359,62 @@ mod tests {
     #[test]
     fn append_request_round_trips() {
         let mut wire = Vec::new();
-        encode_append(&append(), &mut wire);
+        encode_append(&append(), 0, &mut wire);
         let decoded = decode_append(wire.into()).unwrap();
         assert_eq!(format!("{decoded:?}"), format!("{:?}", append()));
+    }
+
+    /// A request with commands of these lengths.
+    fn append_of(lengths: &[usize]) -> AppendEntriesRequest<TypeConfig> {
+        let entry = |(index, length): (u64, &usize)| {
+            let command = Payload(vec![index as u8; *length].into());
+            let id = WireLogId { term: 3, index }.into();
+            crate::types::Entry::new(id, EntryPayload::Normal(command))
+        };
+        AppendEntriesRequest {
+            entries: (5..).zip(lengths).map(entry).collect(),
+            ..append()
+        }
+    }
+
+    #[test]
+    fn frame_is_the_same_whether_or_not_its_last_command_is_copied() {
+        const LARGE: usize = COPIED_BYTES_MAX + 1;
+        let cases: [(&[usize], usize); 5] = [
+            (&[], 0),
+            (&[COPIED_BYTES_MAX], 0),
+            (&[LARGE], LARGE),
+            (&[LARGE, 3], 0),
+            (&[3, LARGE, LARGE], LARGE),
+        ];
+        for (lengths, uncopied) in cases {
+            let (mut whole, mut start) = (Vec::new(), Vec::new());
+            let encode = |out: &mut Vec<u8>| encode_append(&append_of(lengths), 0, out);
+            crate::transport::put_frame(&mut whole, encode).unwrap();
+            let rest = put_append(append_of(lengths), &mut start).unwrap();
+            assert_eq!(rest.len(), uncopied, "{lengths:?}");
+            assert!([&start[..], &rest].concat() == whole, "{lengths:?}");
+        }
+    }
+
+    #[test]
+    fn large_command_keeps_its_frame_in_memory_only_if_it_is_alone_there() {
+        const LARGE: usize = Stamped::SHARED_BYTES_MIN;
+        let cases: [(&[usize], &[bool]); 2] = [
+            (&[LARGE], &[true]),
+            (&[LARGE, 3, LARGE], &[false, true, false]),
+        ];
+        for (lengths, expected) in cases {
+            let mut frame = Vec::new();
+            encode_append(&append_of(lengths), 0, &mut frame);
+            let frame = Bytes::from(frame);
+            let shares = |entry: &crate::types::Entry| {
+                matches!(&entry.payload, EntryPayload::Normal(Payload(command))
+                    if frame.as_ptr_range().contains(&command.as_ptr()))
+            };
+            let entries = decode_append(frame.clone()).unwrap().entries;
+            assert_eq!(entries.iter().map(shares).collect::<Vec<_>>(), expected);
+        }
     }
 
     #[test]
@@ -348,7 +435,7 @@ mod tests {
     #[test]
     fn truncated_append_request_is_refused() {
         let mut wire = Vec::new();
-        encode_append(&append(), &mut wire);
+        encode_append(&append(), 0, &mut wire);
         for len in 0..wire.len() {
             assert!(
                 decode_append(Bytes::copy_from_slice(&wire[..len])).is_err(),
@@ -360,7 +447,7 @@ mod tests {
     #[test]
     fn no_raft_message_makes_the_decoders_panic() {
         let mut sent = Vec::new();
-        encode_append(&append(), &mut sent);
+        encode_append(&append(), 0, &mut sent);
         let mut route = Vec::new();
         Route {
             cluster: uuid::Uuid::from_u128(1),

@@ -418,7 +418,7 @@ impl Server {
         let Some(holder) = self.holder(&store, caller)? else {
             return Ok(Admitted::Command(bytes));
         };
-        let stamped = Stamped::decode(&bytes);
+        let stamped = Stamped::decode_shared(&bytes);
         let mut stamped = stamped.map_err(|error| Error::Refused(error.to_string()))?;
         holder.check_command(&store, &stamped.command)?;
         let outcome = match &mut stamped.command {

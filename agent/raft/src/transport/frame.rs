@@ -58,10 +58,19 @@ pub async fn write_frame<W: AsyncWrite + Unpin + ?Sized>(
 ///
 /// For connections on which each frame is sent with one system call.
 pub fn put_frame(out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
+    put_frame_start(out, 0, body)
+}
+
+/// As [`put_frame`], for a frame that goes on with `more` bytes which the caller sends after `out`.
+pub fn put_frame_start(
+    out: &mut Vec<u8>,
+    more: usize,
+    body: impl FnOnce(&mut Vec<u8>),
+) -> io::Result<()> {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
     body(out);
-    let len = out.len() - start - 4;
+    let len = out.len() - start - 4 + more;
     if len > MAX_FRAME {
         out.truncate(start);
         return Err(too_long(len, io::ErrorKind::InvalidInput));

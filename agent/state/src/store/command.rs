@@ -26,6 +26,12 @@ use crate::encoding;
 /// Raised only when existing bytes change their meaning. A new [`Command`] variant at the end does not need it.
 pub(super) const VERSION: u8 = 1;
 
+/// The position of [`Command::Kv`] among the commands.
+const KV: u32 = 1;
+
+/// The position of [`KvOp::Unlock`]. It and all operations before it begin with a value.
+const LAST_WITH_VALUE: u32 = 3;
+
 /// The position of [`Command::CheckedEntry`] among the commands.
 const CHECKED_ENTRY: u32 = 16;
 
@@ -39,6 +45,10 @@ pub struct Stamped {
 }
 
 impl Stamped {
+    /// Length in bytes from which a value in the KV store may keep the memory of its command, see
+    /// [`Stamped::decode_shared`].
+    pub const SHARED_BYTES_MIN: usize = 32 * 1024;
+
     /// Serialises the command for the Raft log: a version byte, then postcard.
     pub fn encode(&self) -> Bytes {
         // Besides the payload, nearly every command fits into 64 bytes.
@@ -68,6 +78,25 @@ impl Stamped {
         }
     }
 
+    /// As [`Stamped::decode`], but a large value of a key is not copied. It keeps the memory of `bytes` for as long as it
+    /// is stored, so a command of [`Stamped::SHARED_BYTES_MIN`] or more must not be part of a much larger allocation.
+    ///
+    /// # Errors
+    /// As [`Stamped::decode`].
+    pub fn decode_shared(bytes: &Bytes) -> Result<Self, DecodeError> {
+        let Some([before, value, after]) = split_at_large_value(bytes) else {
+            return Self::decode(bytes);
+        };
+        // The same command with an empty value.
+        let mut stamped = Self::decode(&[before, &[0], after].concat())?;
+        if let Command::Kv(command) = &mut stamped.command
+            && let Some(empty) = command.op.value_mut()
+        {
+            *empty = bytes.slice_ref(value);
+        }
+        Ok(stamped)
+    }
+
     /// The change of a [`Command::CheckedEntry`] in the bytes of [`Stamped::encode`]. Other commands are not deserialised, and
     /// have none.
     pub fn config_entry_change(bytes: &[u8]) -> Option<ConfigEntryCommand> {
@@ -81,6 +110,20 @@ impl Stamped {
             _ => None,
         }
     }
+}
+
+/// The bytes before the length of a value, the value, and the bytes after it. `None` unless the command writes one key, and
+/// is mostly a large value.
+fn split_at_large_value(bytes: &[u8]) -> Option<[&[u8]; 3]> {
+    if bytes.len() < Stamped::SHARED_BYTES_MIN {
+        return None;
+    }
+    let ((_version, _unix_ms, command, _key, op), rest) =
+        postcard::take_from_bytes::<(u8, u64, u32, &[u8], u32)>(bytes).ok()?;
+    let (value, after) = postcard::take_from_bytes::<&[u8]>(rest).ok()?;
+    let before = &bytes[..bytes.len() - rest.len()];
+    (command == KV && op <= LAST_WITH_VALUE && value.len() > bytes.len() / 2)
+        .then_some([before, value, after])
 }
 
 /// Has no value.
@@ -221,6 +264,16 @@ impl KvOp {
             | KvOp::Cas { write, .. }
             | KvOp::Lock { write, .. }
             | KvOp::Unlock { write, .. } => Some(&write.value),
+            KvOp::Delete | KvOp::DeleteCas { .. } | KvOp::DeleteTree => None,
+        }
+    }
+
+    fn value_mut(&mut self) -> Option<&mut Bytes> {
+        match self {
+            KvOp::Set(write)
+            | KvOp::Cas { write, .. }
+            | KvOp::Lock { write, .. }
+            | KvOp::Unlock { write, .. } => Some(&mut write.value),
             KvOp::Delete | KvOp::DeleteCas { .. } | KvOp::DeleteTree => None,
         }
     }

@@ -233,6 +233,59 @@ fn commands_of_another_version_or_cut_or_padded_are_refused() {
 }
 
 #[test]
+fn large_value_shares_the_memory_of_its_command() {
+    let large = "x".repeat(Stamped::SHARED_BYTES_MIN);
+    let session = Uuid::from_u128(7);
+    let ops = |value: &str| {
+        let write = || KvWrite {
+            flags: 300,
+            ..write(value)
+        };
+        [
+            KvOp::Set(write()),
+            KvOp::Cas {
+                write: write(),
+                index: 9,
+            },
+            KvOp::Lock {
+                write: write(),
+                session,
+            },
+            KvOp::Unlock {
+                write: write(),
+                session,
+            },
+            KvOp::DeleteCas { index: 0 },
+        ]
+    };
+    for (key, value, is_shared) in [
+        ("k", &*large, true),
+        ("k", "v", false),
+        (&large, "v", false),
+    ] {
+        for op in ops(value) {
+            let key = key.to_owned();
+            let command = Command::Kv(KvCommand { key, op });
+            let stamped = Stamped {
+                unix_ms: 1 << 40,
+                command,
+            };
+            let bytes = stamped.encode();
+            let decoded = Stamped::decode_shared(&bytes).unwrap();
+            assert!(decoded == stamped);
+            if let Command::Kv(KvCommand { op, .. }) = decoded.command
+                && let Some(value) = op.value()
+            {
+                assert_eq!(bytes.as_ptr_range().contains(&value.as_ptr()), is_shared);
+            }
+            let (cut, padded) = (bytes.slice(..bytes.len() - 1), [&bytes[..], &[0]].concat());
+            assert!(Stamped::decode_shared(&cut).is_err());
+            assert!(Stamped::decode_shared(&padded.into()).is_err());
+        }
+    }
+}
+
+#[test]
 fn the_wire_form_of_commands_does_not_change() {
     // A log that an older version wrote must be read the same: these bytes are fixed for ever.
     let encoded = |command| {
