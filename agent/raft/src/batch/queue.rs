@@ -1,7 +1,8 @@
 //! A queue that collects requests while earlier batches are in flight.
 //!
-//! There is no timer: a request that finds the queue idle is sent at once. A batch that takes longer than
-//! [`STALL_TIMEOUT`] has probably lost its peer, and no longer holds back the next one.
+//! There is no timer: a request that is alone is sent at once, and several wait only for requests that have arrived in the
+//! sockets already. A batch that takes longer than [`STALL_TIMEOUT`] has probably lost its peer, and no longer holds back
+//! the next one.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -16,6 +17,9 @@ pub(crate) const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Approximate size limit of a batch in bytes: what the log writes at once.
 const BATCH_BYTES: usize = 4 << 20;
+
+/// Most turns that other tasks get to add to a batch. More did not raise the rate of writes.
+const GATHER_TURNS_MAX: usize = 4;
 
 /// Processes requests in batches.
 pub trait Batcher: Send + Sync + Sized + 'static {
@@ -46,7 +50,7 @@ fn start<R: Batcher>(batcher: Arc<R>) {
 
 /// Runs batches until the queue is empty or one of them stalls.
 async fn run<R: Batcher>(batcher: Arc<R>) {
-    while let Some(mut batch) = batcher.queue().next() {
+    while let Some(mut batch) = batcher.queue().gather().await {
         batch.retain(|request| !R::is_abandoned(request));
         if batch.is_empty() {
             continue;
@@ -102,6 +106,22 @@ impl<T> BatchQueue<T> {
         start
     }
 
+    /// As [`BatchQueue::next`], after other tasks have had their turn for as long as they add requests. A batch costs all
+    /// servers as much as ten or more of its requests.
+    async fn gather(&self) -> Option<Vec<T>> {
+        let mut before = 1;
+        for _ in 0..GATHER_TURNS_MAX {
+            let waiting = self.lock().waiting.len();
+            if waiting <= before {
+                break;
+            }
+            before = waiting;
+            // The runtime looks at the sockets before it comes back here.
+            tokio::task::yield_now().await;
+        }
+        self.next()
+    }
+
     /// Takes the next batch. `None` if the queue is empty; the worker then ends.
     fn next(&self) -> Option<Vec<T>> {
         let mut state = self.lock();
@@ -141,6 +161,8 @@ impl<T> BatchQueue<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::task::Poll;
+
     use tokio::sync::{mpsc, oneshot};
 
     use super::*;
@@ -186,6 +208,34 @@ mod tests {
         let (answer, _receiver) = oneshot::channel();
         batcher.add(('e', answer), 1);
         assert_eq!(recorded.recv().await.unwrap(), "e");
+    }
+
+    #[tokio::test]
+    async fn batch_waits_a_few_turns_for_more_requests_unless_it_has_only_one() {
+        // Requests at first, turns in which another one arrives, and requests in the batch.
+        for (first, more, expected) in [
+            (1, 9, 1),
+            (2, 0, 2),
+            (2, 2, 4),
+            (2, 9, 2 + GATHER_TURNS_MAX),
+        ] {
+            let queue = BatchQueue::new(1);
+            for _ in 0..first {
+                queue.add((), 1);
+            }
+            let mut gathered = pin!(queue.gather());
+            let mut turns = 0;
+            let batch = loop {
+                if let Poll::Ready(batch) = futures::poll!(gathered.as_mut()) {
+                    break batch;
+                }
+                turns += 1;
+                if turns <= more {
+                    queue.add((), 1);
+                }
+            };
+            assert_eq!(batch.map(|batch| batch.len()), Some(expected));
+        }
     }
 
     #[test]
