@@ -222,6 +222,21 @@ fn blocking_queries_wake_only_for_their_own_key() {
     }
 }
 
+/// Its lease is still valid, and its log is applied: only the missing answers can stop the read.
+#[test]
+fn leader_answers_no_consistent_read_once_its_followers_are_gone() {
+    let mut cluster = Cluster::formed();
+    let leader = cluster.leader_among(&SERVERS);
+    cluster[&leader].put("/v1/kv/known", "yes");
+    let read = cluster[&leader].value("known", "consistent");
+    assert_eq!(read.as_deref(), Some("yes"));
+    for name in SERVERS.into_iter().filter(|name| *name != leader) {
+        cluster[name].kill();
+    }
+    let refused = cluster[&leader].get("/v1/kv/known?consistent");
+    assert_eq!(refused.status, 500, "{}", refused.text());
+}
+
 #[test]
 fn without_a_quorum_only_stale_reads_are_answered() {
     let mut cluster = Cluster::formed();

@@ -17,7 +17,8 @@ use openraft::{Instant as _, Raft};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::contacts::{Contacts, Quorum};
+use super::confirmation::DirectConfirmation;
+use super::contacts::Contacts;
 use super::error::{Error, stopped, write_error};
 use super::lease::quorum;
 use super::state_machine::StateMachine;
@@ -104,14 +105,20 @@ impl Batcher for ProposalBatcher {
 pub(super) struct ReadIndexBatcher {
     raft: Raft<TypeConfig, StateMachine>,
     contacts: Arc<Contacts>,
+    direct: DirectConfirmation,
     queue: BatchQueue<Answer<()>>,
 }
 
 impl ReadIndexBatcher {
-    pub(super) fn new(raft: Raft<TypeConfig, StateMachine>, contacts: Arc<Contacts>) -> Arc<Self> {
+    pub(super) fn new(
+        raft: Raft<TypeConfig, StateMachine>,
+        contacts: Arc<Contacts>,
+        direct: DirectConfirmation,
+    ) -> Arc<Self> {
         Arc::new(Self {
             raft,
             contacts,
+            direct,
             queue: BatchQueue::new(READ_INDEX_BATCHES_MAX),
         })
     }
@@ -125,6 +132,9 @@ impl ReadIndexBatcher {
     }
 
     async fn linearize(&self) -> Result<(), Error> {
+        if self.direct.confirm().await {
+            return Ok(());
+        }
         let asked = InstantOf::<TypeConfig>::now();
         let option = LinearizerOption::new(Some(Duration::ZERO), true);
         match self.raft.ensure_linearizable(option).await {
@@ -134,11 +144,8 @@ impl ReadIndexBatcher {
         }
         // openraft may count a confirmation from before this call (see `contacts`).
         let metrics = self.raft.metrics();
-        let enough = || match quorum(&metrics.borrow_watched(), &self.contacts) {
-            Quorum::OnlyVoter => true,
-            Quorum::At(confirmed) => confirmed >= asked,
-            Quorum::Missing => false,
-        };
+        let enough =
+            || quorum(&metrics.borrow_watched(), &self.contacts).has_confirmed_since(asked);
         timeout(STALL_TIMEOUT, self.contacts.wait_until(enough))
             .await
             .map_err(|_| Error::NotLeader)

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::batch::{ProposalBatcher, ReadIndexBatcher};
+use super::confirmation::DirectConfirmation;
 use super::contacts::{Contacts, Quorum};
 use super::error::{Error, stopped, write_error};
 use super::identity::{self, Identity};
@@ -210,11 +211,13 @@ impl Consensus {
             options,
         );
         let tasks = [tokio::spawn(eligibility), tokio::spawn(compaction)];
+        let lease = Arc::new(Lease::new(options.election_timeout_max));
+        let direct = DirectConfirmation::new(&raft, reader.clone(), network.clone(), lease.clone());
         Ok(Self {
             metrics: raft.metrics(),
             reader,
             proposals: ProposalBatcher::new(raft.clone()),
-            confirmations: ReadIndexBatcher::new(raft.clone(), contacts.clone()),
+            confirmations: ReadIndexBatcher::new(raft.clone(), contacts.clone(), direct),
             contacts,
             raft,
             identity,
@@ -224,7 +227,7 @@ impl Consensus {
             _tasks: Arc::new(tasks.map(AbortOnDropHandle::new)),
             addresses,
             network,
-            lease: Arc::new(Lease::new(options.election_timeout_max)),
+            lease,
             changes: Arc::default(),
         })
     }

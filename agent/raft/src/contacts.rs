@@ -26,6 +26,17 @@ pub(super) enum Quorum {
     Missing,
 }
 
+impl Quorum {
+    /// Whether the leader was confirmed by answers to messages that were not sent before `time`.
+    pub(super) fn has_confirmed_since(self, time: Instant) -> bool {
+        match self {
+            Quorum::OnlyVoter => true,
+            Quorum::At(sent) => sent >= time,
+            Quorum::Missing => false,
+        }
+    }
+}
+
 /// The latest confirmation of each server.
 #[derive(Debug, Default)]
 pub(super) struct Contacts {

@@ -21,6 +21,7 @@ use openraft::{RaftMetrics, ServerState};
 
 use super::TypeConfig;
 use super::contacts::{Contacts, Quorum};
+use super::types::LogId;
 
 /// The length of the lease, and the terms in which it must not be used.
 #[derive(Debug)]
@@ -67,9 +68,7 @@ impl Lease {
         metrics: &RaftMetrics<TypeConfig>,
         contacts: &Contacts,
     ) -> Option<ActiveLease> {
-        let leads = metrics.state == ServerState::Leader;
-        let applied = metrics.last_applied?.leader_id.term;
-        if !leads || applied != metrics.current_term {
+        if !leads_with_own_entry(metrics) {
             return None;
         }
         match quorum(metrics, contacts) {
@@ -81,10 +80,33 @@ impl Lease {
         }
     }
 
+    /// Whether a confirmation by a quorum is all that a linearizable read at `now` needs, and may be asked for without
+    /// openraft (see `confirmation`). `last` is the last entry of the log.
+    pub(super) fn needs_only_confirmation(
+        &self,
+        metrics: &RaftMetrics<TypeConfig>,
+        last: Option<LogId>,
+        now: InstantOf<TypeConfig>,
+    ) -> bool {
+        // Heartbeats for reads must not keep a leader in office whose openraft hangs, as it does on a full disk.
+        let acknowledged = metrics.last_quorum_acked;
+        let is_working = acknowledged.is_some_and(|at| now < *at + self.usable());
+        leads_with_own_entry(metrics)
+            && metrics.last_applied == last
+            && !self.is_waived(metrics.current_term)
+            && is_working
+    }
+
     /// Whether the lease is valid at `now`.
     pub(super) fn is_valid(&self, active: &ActiveLease, now: InstantOf<TypeConfig>) -> bool {
         !self.is_waived(active.term) && now < active.confirmed + self.usable()
     }
+}
+
+/// Whether this server leads, and has applied an entry of its term.
+fn leads_with_own_entry(metrics: &RaftMetrics<TypeConfig>) -> bool {
+    let applied = metrics.last_applied.map(|id| id.leader_id.term);
+    metrics.state == ServerState::Leader && applied == Some(metrics.current_term)
 }
 
 /// The latest confirmation by a quorum of the voters in the current term.
@@ -102,7 +124,6 @@ mod tests {
     use openraft::type_config::alias::StoredMembershipOf;
 
     use super::*;
-    use crate::types::LogId;
 
     const LENGTH: Duration = Duration::from_millis(400);
 
@@ -155,6 +176,28 @@ mod tests {
         assert_eq!(lease.active(&later, &confirmed(3, now)), None);
         let active = lease.active(&later, &confirmed(4, now)).unwrap();
         assert!(lease.is_valid(&active, now));
+    }
+
+    #[test]
+    fn confirmation_is_enough_only_for_a_working_leader_that_has_applied_its_log() {
+        let (lease, now) = (Lease::new(LENGTH), now());
+        let mut idle = leader();
+        idle.last_quorum_acked = Some(now.into());
+        let last = Some(log_id(3));
+        assert!(lease.needs_only_confirmation(&idle, last, now));
+
+        let unapplied = Some(LogId::new_term_index(3, 11));
+        assert!(!lease.needs_only_confirmation(&idle, unapplied, now));
+        assert!(!lease.needs_only_confirmation(&idle, last, now + lease.usable()));
+        assert!(!lease.needs_only_confirmation(&leader(), last, now));
+        let mut follower = idle.clone();
+        follower.state = ServerState::Follower;
+        assert!(!lease.needs_only_confirmation(&follower, last, now));
+        let mut elected = idle.clone();
+        elected.current_term = 4;
+        assert!(!lease.needs_only_confirmation(&elected, last, now));
+        lease.waive(3);
+        assert!(!lease.needs_only_confirmation(&idle, last, now));
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod batch;
 mod blocking;
 mod buffer;
 mod compaction;
+mod confirmation;
 mod consensus;
 mod contacts;
 mod election;

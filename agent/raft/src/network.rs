@@ -102,15 +102,7 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
     type Network = Peer;
 
     async fn new_client(&mut self, target: RaftId, node: &PeerNode) -> Peer {
-        Peer {
-            server: OtherServer {
-                shared: self.0.clone(),
-                target,
-                configured: node.addr,
-            },
-            append: None,
-            opening: None,
-        }
+        Peer::new(self.0.clone(), target, node)
     }
 }
 
@@ -329,6 +321,40 @@ impl OtherServer {
 }
 
 impl Peer {
+    pub(super) fn new(shared: Arc<Shared>, target: RaftId, node: &PeerNode) -> Self {
+        Self {
+            server: OtherServer {
+                shared,
+                target,
+                configured: node.addr,
+            },
+            append: None,
+            opening: None,
+        }
+    }
+
+    /// Sends a heartbeat of the leader with this vote, and waits for the answer. A confirmation is recorded in
+    /// [`Contacts`]; failures are left to openraft's own heartbeats.
+    pub(super) async fn send_heartbeat(&mut self, vote: Vote) {
+        let request = AppendEntriesRequest {
+            vote,
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        let option = RPCOption::new(self.server.shared.timeout);
+        let sent = self.stream_append(futures::stream::iter([request]), option);
+        if let Ok(answers) = sent.await {
+            // To its end, or the connection is not used again.
+            answers.count().await;
+        }
+    }
+
+    /// Closes the connection for appends. The next one opens it again.
+    pub(super) fn disconnect(&mut self) {
+        self.append = None;
+    }
+
     async fn append_connection(&mut self) -> RpcResult<AppendConnection> {
         if let Some(connection) = self.append.take()
             && !connection.replaced.is_cancelled()
