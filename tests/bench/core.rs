@@ -183,7 +183,8 @@ pub(crate) fn measure() -> Vec<Row> {
         .goal(Goal::AtMost(2.0)),
     );
     rows.push(restarts(&mut peers, many, rounds));
-    rows.extend(large_values(&peers, rounds, seconds));
+    drop(peers);
+    rows.extend(large_values(rounds, seconds));
     rows
 }
 
@@ -426,8 +427,10 @@ fn restart(peer: &mut dyn Peer, keys: usize) -> f64 {
     begun.elapsed().as_secs_f64()
 }
 
-/// Large values from one connection, against a disk that gets each of them three times.
-fn large_values(peers: &Peers, rounds: u64, seconds: u64) -> [Row; 2] {
+/// Large values from one connection, against a disk that gets each of them three times. The servers are new: with a
+/// million keys, a snapshot would take as much of the disk as the values.
+fn large_values(rounds: u64, seconds: u64) -> [Row; 2] {
+    let peers = Peers::start();
     let plan = Plan {
         op: Op::Put,
         connections: 1,
@@ -435,6 +438,11 @@ fn large_values(peers: &Peers, rounds: u64, seconds: u64) -> [Row; 2] {
         keys: 8,
         value_bytes: LARGE,
     };
+    // Until their logs have stopped growing, because the program of the limit overwrites its files, too.
+    for (_, peer) in peers.all() {
+        let seconds = seconds * rounds;
+        peer.load(true, &Plan { seconds, ..plan });
+    }
     let megabytes = |values: f64| values * LARGE as f64 / 1e6;
     let mut found: BTreeMap<Who, Vec<(f64, f64)>> = BTreeMap::new();
     let (mut disk, mut replicated) = (Vec::new(), Vec::new());

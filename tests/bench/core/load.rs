@@ -87,9 +87,9 @@ pub(crate) fn agent_as(
     let load = Load {
         address,
         tls,
-        requests: &requests.collect::<Vec<_>>(),
+        requests: requests.collect(),
         connections: plan.connections,
-        threads: cores::generator_threads(plan.connections),
+        threads: cores::generator_threads(plan.connections.min(plan.keys)),
         time: Duration::from_secs(plan.seconds),
     };
     let (answers, generator) = cores::generate(load.threads, || load.run());

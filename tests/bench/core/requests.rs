@@ -7,6 +7,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -32,8 +33,9 @@ pub(crate) struct Load<'a> {
     pub(crate) address: SocketAddr,
     /// With it, connections are protected.
     pub(crate) tls: Option<&'a Arc<ClientConfig>>,
-    /// Whole requests, sent in this order over and over. Every thread begins at another one.
-    pub(crate) requests: &'a [Vec<u8>],
+    /// Whole requests, at least one for each thread. Each thread sends its share of them over and over, a PUT each time with
+    /// another value.
+    pub(crate) requests: Vec<Vec<u8>>,
     pub(crate) connections: usize,
     pub(crate) threads: usize,
     pub(crate) time: Duration,
@@ -69,17 +71,20 @@ impl Load<'_> {
     ///
     /// # Errors
     /// If a connection fails, or an answer has another status than 200.
-    pub(crate) fn run(&self) -> io::Result<Answers> {
-        let mut shares: Vec<Vec<Box<dyn Stream>>> = Vec::new();
-        shares.resize_with(self.threads, Vec::new);
+    pub(crate) fn run(self) -> io::Result<Answers> {
+        let mut shares: Vec<Share> = Vec::new();
+        shares.resize_with(self.threads, Share::default);
         for number in 0..self.connections {
-            shares[number % self.threads].push(self.connect()?);
+            shares[number % self.threads].streams.push(self.connect()?);
+        }
+        for (number, request) in self.requests.into_iter().enumerate() {
+            shares[number % self.threads].requests.push(request);
         }
         let begun = Instant::now();
         let end = begun + self.time;
         thread::scope(|scope| {
-            let start = |(number, share)| scope.spawn(move || self.share(number, share, end));
-            let threads: Vec<_> = shares.into_iter().enumerate().map(start).collect();
+            let start = |share| scope.spawn(move || Share::run(share, end));
+            let threads: Vec<_> = shares.iter_mut().map(start).collect();
             let mut taken = Vec::new();
             for thread in threads {
                 taken.extend(thread.join().expect("no panic")?);
@@ -105,24 +110,32 @@ impl Load<'_> {
         read_answer(&mut stream, &mut vec![0; ANSWER_BYTES])?;
         Ok(stream)
     }
+}
 
-    /// The part of one thread.
-    fn share(
-        &self,
-        number: usize,
-        mut streams: Vec<Box<dyn Stream>>,
-        end: Instant,
-    ) -> io::Result<Vec<Duration>> {
-        let requests = self.requests.iter().cycle();
-        let mut requests = requests.skip(number).step_by(self.threads);
-        let mut next = || requests.next().expect("they begin anew");
+/// The part of one thread.
+#[derive(Default)]
+struct Share {
+    streams: Vec<Box<dyn Stream>>,
+    requests: Vec<Vec<u8>>,
+}
+
+impl Share {
+    /// Sends requests until `end`. Returns how long each took.
+    fn run(&mut self, end: Instant) -> io::Result<Vec<Duration>> {
+        let Self { streams, requests } = self;
+        let mut order = (0..requests.len()).cycle();
+        let mut send_next = |stream: &mut Box<dyn Stream>| {
+            let request = &mut requests[order.next().expect("they begin anew")];
+            change_value(request);
+            stream.write_all(request)
+        };
         let waiting = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let mut sent = Vec::new();
         for (number, stream) in streams.iter_mut().enumerate() {
             let data = epoll::EventData::new_u64(number as u64);
             epoll::add(&waiting, stream.socket(), data, epoll::EventFlags::IN)?;
             sent.push(Instant::now());
-            stream.write_all(next())?;
+            send_next(stream)?;
         }
         let (mut taken, mut buffer) = (Vec::new(), vec![0; ANSWER_BYTES]);
         let mut events = Vec::with_capacity(streams.len());
@@ -142,13 +155,24 @@ impl Load<'_> {
                 taken.push(now - *sent);
                 if now < end {
                     *sent = now;
-                    stream.write_all(next())?;
+                    send_next(stream)?;
                 } else {
                     open -= 1;
                 }
             }
         }
         Ok(taken)
+    }
+}
+
+/// Ends the value of a PUT with a number that no other had. Agents and Consul skip a write that changes nothing, etcd does not.
+fn change_value(request: &mut [u8]) {
+    static WRITES: AtomicU64 = AtomicU64::new(0);
+    if request.starts_with(b"PUT") {
+        let end = request
+            .last_chunk_mut()
+            .expect("a value of eight bytes or more");
+        *end = WRITES.fetch_add(1, Ordering::Relaxed).to_le_bytes();
     }
 }
 
@@ -195,6 +219,21 @@ mod tests {
             assert!(!is_whole(&answer[..length]).unwrap(), "{length}");
         }
         assert!(is_whole(answer).unwrap());
+    }
+
+    #[test]
+    fn no_put_repeats_a_value() {
+        const HEAD: &str = " /v1/kv/a HTTP/1.1\r\nContent-Length: 8\r\n\r\n";
+        let mut put = format!("PUT{HEAD}xxxxxxxx").into_bytes();
+        for _ in 0..3 {
+            let before = put.clone();
+            change_value(&mut put);
+            assert_ne!(put, before);
+            assert!(put.starts_with(format!("PUT{HEAD}").as_bytes()));
+        }
+        let mut get = format!("GET{HEAD}").into_bytes();
+        change_value(&mut get);
+        assert_eq!(get, format!("GET{HEAD}").as_bytes());
     }
 
     #[test]
