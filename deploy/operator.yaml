@@ -265,7 +265,8 @@ spec:
         runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
-      terminationGracePeriodSeconds: 10
+      # The operator has 20 s to finish its work, and then releases the Lease.
+      terminationGracePeriodSeconds: 30
       containers:
         - name: operator
           image: "ghcr.io/consulcluster/operator:0.2.0"

@@ -13,6 +13,7 @@ mod metrics;
 mod requeue;
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -124,19 +125,41 @@ pub async fn run(
             pruned.metrics.retain_clusters(&all);
         }
     };
-    let until = shutdown.clone();
-    let stream = controller
-        .graceful_shutdown_on(shutdown)
-        .run(reconcile, on_error, worker);
-    let clusters = stream.for_each(|applied| async move {
-        if let Err(error) = applied {
-            tracing::debug!(%error, "not reconciled");
-        }
-    });
+    let clusters = run_until(shutdown.clone(), controller, reconcile, on_error, worker);
     let prune = async move {
-        tokio::select! { () = prune => {}, () = until => {} }
+        tokio::select! { () = prune => {}, () = shutdown => {} }
     };
     tokio::join!(clusters, backups, objects, prune);
+}
+
+/// Runs one controller until `shutdown` completes, and then until its reconciliations are done.
+async fn run_until<Context, Reconciliation>(
+    shutdown: impl Future<Output = ()> + Clone + Send + Sync + 'static,
+    controller: Controller<ObjectMetadata>,
+    reconcile: impl FnMut(Arc<ObjectMetadata>, Arc<Context>) -> Reconciliation,
+    on_error: impl Fn(Arc<ObjectMetadata>, &Error, Arc<Context>) -> Action,
+    context: Arc<Context>,
+) where
+    Reconciliation: Future<Output = Result<Action, Error>> + Send + 'static,
+{
+    let store = controller.store();
+    let results = controller
+        .graceful_shutdown_on(shutdown.clone())
+        .run(reconcile, on_error, context);
+    let mut work = pin!(results.for_each(|result| async move {
+        if let Err(error) = result {
+            tracing::debug!(%error, "not reconciled");
+        }
+    }));
+    tokio::select! {
+        () = &mut work => return,
+        () = shutdown => {}
+    }
+    // Nothing is reconciled before the first list is complete. kube-runtime stops reading that list
+    // at a shutdown, but would go on waiting for it.
+    if store.wait_until_ready().now_or_never().is_some() {
+        work.await;
+    }
 }
 
 /// Watches only fetch and store metadata; the rest is read when needed. Not typed, so that one
@@ -364,5 +387,9 @@ async fn publish(recorder: &Recorder, reference: &ObjectReference, event: &Clust
     }
 }
 
-/// Time limit for completing the current reconciliations at shutdown.
+/// Time limit for completing the current reconciliations at shutdown. The pod's grace period has to
+/// cover this and the release of the Lease.
 pub const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(20);
+
+#[cfg(test)]
+mod tests;

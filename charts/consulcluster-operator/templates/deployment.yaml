@@ -38,7 +38,8 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      terminationGracePeriodSeconds: 10
+      # The operator has 20 s to finish its work, and then releases the Lease.
+      terminationGracePeriodSeconds: 30
       containers:
         - name: operator
           image: {{ include "operator.image" (list .Values.image .Chart.AppVersion) | quote }}

@@ -58,6 +58,8 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(args: Args) -> anyhow::Result<()> {
+    // First, because a container's first process ignores the signals that it does not handle yet.
+    let stop = stop_signal()?;
     let listener = listen_tcp(args.listen)
         .await
         .map_err(|e| anyhow::anyhow!("cannot listen on {}: {e}", args.listen))?;
@@ -74,29 +76,16 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
         ..Health::default()
     });
     tokio::spawn(controller::serve(listener, Arc::clone(&health)));
-    let mut stop = stop_signal()?;
     tokio::select! {
         version = api_server(&client) => tracing::info!(%version, "connected to the API server"),
-        _ = stop.wait_for(|stop| *stop) => return Ok(()),
+        () = stopped(stop.clone()) => return Ok(()),
     }
     health.ready.store(true, Ordering::Relaxed);
 
-    let mut elector = None;
-    if args.leader_elect {
-        let mut own = Elector::new(
-            client.clone(),
-            &args.lease_namespace,
-            &args.lease_name,
-            &identity,
-        );
-        tokio::select! {
-            () = own.win() => {}
-            _ = stop.wait_for(|stop| *stop) => return Ok(()),
-        }
-        tracing::info!(identity, "elected as leader");
-        elector = Some(own);
-    }
-    health.leads.store(true, Ordering::Relaxed);
+    let elector = args.leader_elect.then(|| {
+        let (namespace, name) = (&args.lease_namespace, &args.lease_name);
+        Elector::new(client.clone(), namespace, name, &identity)
+    });
     let held = elector.as_ref().map(Elector::held);
     let options = Options {
         namespace: args.namespace,
@@ -105,24 +94,28 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
         identity,
         leads: Arc::new(move || held.as_ref().is_none_or(|held| held.holds())),
     };
-    let ended = {
-        let mut stop = stop.clone();
-        async move {
-            let _ = stop.wait_for(|stop| *stop).await;
-        }
+    let shutdown = stopped(stop.clone());
+    let work = async {
+        health.leads.store(true, Ordering::Relaxed);
+        controller::run(client, options, metrics, shutdown).await;
     };
-    let work = controller::run(client, options, metrics, ended);
     lead(work, elector, stop).await
 }
 
-/// Runs the controller until SIGTERM or SIGINT, or until the Lease is lost.
+/// Wins the election, if there is one. Then runs the controller until SIGTERM or SIGINT, or until
+/// the Lease is lost.
 async fn lead(
     work: impl Future<Output = ()>,
     mut elector: Option<Elector>,
-    mut stop: watch::Receiver<bool>,
+    stop: watch::Receiver<bool>,
 ) -> anyhow::Result<()> {
+    if let Some(elector) = &mut elector
+        && !elector.win(stopped(stop.clone())).await
+    {
+        return Ok(());
+    }
     let overdue = async {
-        let _ = stop.wait_for(|stop| *stop).await;
+        stopped(stop).await;
         tokio::time::sleep(SHUTDOWN_TIME_MAX).await;
     };
     let lost = async {
@@ -131,13 +124,16 @@ async fn lead(
             None => std::future::pending().await,
         }
     };
-    let lost = tokio::select! {
-        () = work => false,
-        () = overdue => false,
-        () = lost => true,
-    };
-    // Exits immediately, because another replica may already be the leader.
-    anyhow::ensure!(!lost, "lost the Lease; another replica may be the leader");
+    tokio::select! {
+        () = work => {}
+        // The Lease is left to expire, so that what was sent arrives before another replica leads.
+        () = overdue => {
+            tracing::warn!(limit = ?SHUTDOWN_TIME_MAX, "reconciliations did not end in time, exiting");
+            return Ok(());
+        }
+        // Exits immediately, because another replica may already be the leader.
+        () = lost => anyhow::bail!("lost the Lease; another replica may be the leader"),
+    }
     if let Some(elector) = &mut elector {
         elector.release().await;
     }
@@ -176,6 +172,11 @@ fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
     Ok(receiver)
 }
 
+/// Completes when the channel of [`stop_signal`] is true.
+async fn stopped(mut stop: watch::Receiver<bool>) {
+    let _ = stop.wait_for(|stop| *stop).await;
+}
+
 fn reach(agents: Agents) -> Reach {
     let in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
         && std::env::var_os("KUBECONFIG").is_none();
@@ -194,3 +195,6 @@ fn host_name() -> String {
         .into_owned();
     format!("{name}-{}", std::process::id())
 }
+
+#[cfg(test)]
+mod tests;

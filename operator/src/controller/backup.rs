@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use k8s_openapi::jiff::Timestamp;
@@ -19,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{Metrics, ObjectMetadata, objects_in, publish};
+use super::{Metrics, ObjectMetadata, objects_in, publish, run_until};
 use crate::backup::job::JobOwner;
 use crate::backup::job_status::{self, JobStatus};
 use crate::backup::{JOB, SCHEDULE, SCHEDULE_UID, hibernates, job, restore, schedule, snapshot};
@@ -81,7 +80,7 @@ async fn run_kind(
     kind: Kind,
     worker: Arc<Worker>,
     namespace: Option<String>,
-    shutdown: impl Future<Output = ()> + Send + Sync + 'static,
+    shutdown: impl Future<Output = ()> + Clone + Send + Sync + 'static,
 ) {
     let resource = match kind {
         Kind::Snapshot => ApiResource::erase::<ConsulSnapshot>(&()),
@@ -108,16 +107,8 @@ async fn run_kind(
         }
     };
     let context = Arc::new(Context { worker, kind });
-    let request = controller
-        .graceful_shutdown_on(shutdown)
-        .run(reconcile, on_error, context)
-        .for_each(|done| async move {
-            if let Err(error) = done {
-                tracing::debug!(%error, "not reconciled");
-            }
-        });
     tokio::select! {
-        () = request => {}
+        () = run_until(shutdown, controller, reconcile, on_error, context) => {}
         () = prune => {}
     }
 }

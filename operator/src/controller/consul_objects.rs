@@ -10,7 +10,6 @@ mod recent;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DynamicObject, ListParams};
@@ -20,7 +19,7 @@ use kube::runtime::events::Recorder;
 use kube::{Api, ResourceExt as _};
 use serde_json::Value;
 
-use super::{Metrics, ObjectMetadata, objects_in, requeue};
+use super::{Metrics, ObjectMetadata, objects_in, requeue, run_until};
 pub use crate::consul_objects::ObjectKind;
 use crate::consul_objects::{Claim, Declared, remains};
 use crate::crd::ConsulCluster;
@@ -85,20 +84,13 @@ async fn run_kind(
         () = shutdown.clone() => return,
     }
     let context = Arc::new(Context { worker, kind });
-    Controller::new_with(all, watch_settings(), resource)
-        .with_config(Config::default().concurrency(CONCURRENCY))
-        .graceful_shutdown_on(shutdown)
-        .run(reconcile, on_error, context)
-        .for_each(|done| async move {
-            if let Err(error) = done {
-                tracing::debug!(%error, "not reconciled");
-            }
-        })
-        .await;
+    let controller = Controller::new_with(all, watch_settings(), resource)
+        .with_config(Config::default().concurrency(CONCURRENCY));
+    run_until(shutdown, controller, reconcile, on_error, context).await;
 }
 
 /// Waits for the CRD and the right to read it. After an upgrade they may come later than the
-/// operator, and a controller without them would not end at a shutdown.
+/// operator, and a controller without them would not say what is missing.
 async fn wait_until_served(all: &Api<ObjectMetadata>, plural: &str) {
     let one = ListParams::default().limit(1);
     while let Err(error) = all.list(&one).await {

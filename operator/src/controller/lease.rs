@@ -4,6 +4,7 @@
 //! unchanged for its whole duration. A leader stops writing well before another replica may take
 //! over, and whatever it has sent until then is cut: [`Elector::keep`].
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const WRITE_TIME: Duration = Duration::from_secs(10);
 /// Interval for renewing a Lease and for checking that of another replica.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time limit for one request. After two failures, the third attempt still renews in time.
-const CALL_TIME_MAX: Duration = Duration::from_secs(3);
+pub(crate) const CALL_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Whether this process is the leader, shared with everything that writes.
 #[derive(Debug, Clone, Default)]
@@ -103,17 +104,27 @@ impl Elector {
         self.held.clone()
     }
 
-    /// Waits until this replica is the leader.
-    pub(crate) async fn win(&mut self) {
+    /// Waits until this replica is the leader. Returns `false` if `stop` completes before.
+    ///
+    /// An attempt that is under way is completed: its write would take effect anyway, and nobody
+    /// would release that Lease.
+    pub(crate) async fn win(&mut self, stop: impl Future<Output = ()>) -> bool {
+        let mut stop = pin!(stop);
         loop {
             match self.turn().await {
-                Ok(true) => return,
+                Ok(true) => {
+                    tracing::info!(identity = self.identity, "elected as leader");
+                    return true;
+                }
                 Ok(false) => {}
                 Err(error) => {
                     tracing::warn!(lease = self.name, error, "leader election failed, retrying")
                 }
             }
-            tokio::time::sleep(INTERVAL).await;
+            tokio::select! {
+                () = tokio::time::sleep(INTERVAL) => {}
+                () = &mut stop => return false,
+            }
         }
     }
 
@@ -149,33 +160,41 @@ impl Elector {
     pub(crate) async fn release(&mut self) {
         self.held.set(None);
         let released = async {
-            let mut lease = self.api.get(&self.name).await?;
-            let spec = lease.spec.get_or_insert_default();
-            if spec.holder_identity.as_deref() == Some(self.identity.as_str()) {
-                spec.holder_identity = Some(String::new());
-                self.api
-                    .replace(&self.name, &PostParams::default(), &lease)
-                    .await?;
+            match self.clear_holder().await {
+                // The last renewal was still under way, and arrived in between.
+                Err(kube::Error::Api(status)) if status.code == 409 => self.clear_holder().await,
+                result => result,
             }
-            Ok::<(), kube::Error>(())
         };
-        if let Ok(Err(error)) = tokio::time::timeout(CALL_TIME_MAX, released).await {
-            tracing::warn!(lease = self.name, %error, "cannot release the Lease; it will expire");
+        if let Err(error) = within_time_limit(released).await {
+            tracing::warn!(
+                lease = self.name,
+                error,
+                "cannot release the Lease; it will expire"
+            );
         }
+    }
+
+    async fn clear_holder(&self) -> Result<(), kube::Error> {
+        let mut lease = self.api.get(&self.name).await?;
+        let spec = lease.spec.get_or_insert_default();
+        if spec.holder_identity.as_deref() == Some(self.identity.as_str()) {
+            spec.holder_identity = Some(String::new());
+            self.api
+                .replace(&self.name, &PostParams::default(), &lease)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Reads the Lease and updates it if possible. Returns whether this replica is the leader.
     async fn turn(&mut self) -> Result<bool, String> {
         // Taken before the request, because the other replicas count from when they see the result.
         let now = Instant::now();
-        match tokio::time::timeout(CALL_TIME_MAX, self.reconcile_cluster(now)).await {
-            Ok(Ok(leads)) => Ok(leads),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no answer within {} s", CALL_TIME_MAX.as_secs())),
-        }
+        within_time_limit(self.acquire_or_renew(now)).await
     }
 
-    async fn reconcile_cluster(&mut self, now: Instant) -> Result<bool, kube::Error> {
+    async fn acquire_or_renew(&mut self, now: Instant) -> Result<bool, kube::Error> {
         let lease = self.api.get_opt(&self.name).await?;
         let version = lease
             .as_ref()
@@ -231,6 +250,15 @@ impl Elector {
         spec.renew_time = now;
         spec.holder_identity = Some(self.identity.clone());
         spec.lease_duration_seconds = i32::try_from(DURATION.as_secs()).ok();
+    }
+}
+
+async fn within_time_limit<T>(
+    calls: impl Future<Output = Result<T, kube::Error>>,
+) -> Result<T, String> {
+    match tokio::time::timeout(CALL_TIME_MAX, calls).await {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no answer within {} s", CALL_TIME_MAX.as_secs())),
     }
 }
 

@@ -1,0 +1,132 @@
+//! What becomes of the Lease when the operator is stopped.
+
+use std::convert::Infallible;
+use std::sync::Mutex;
+
+use http::{Method, Request, Response};
+use kube::client::Body;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::*;
+use crate::controller::lease;
+
+/// Time until a read has been carried out, and until any response has arrived.
+const TRIP: Duration = Duration::from_millis(100);
+/// Time until a write has been carried out. A later read can overtake it.
+const WRITE: Duration = Duration::from_millis(300);
+
+/// An API server with one Lease. It also carries out requests whose sender has given up.
+#[derive(Clone, Default)]
+struct LeaseServer(Arc<Mutex<Option<Value>>>);
+
+impl LeaseServer {
+    fn elector(&self) -> Elector {
+        let server = self.clone();
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let response = tokio::spawn(server.clone().respond(request));
+            async { Ok::<_, Infallible>(response.await.unwrap()) }
+        });
+        Elector::new(Client::new(service, "default"), "prod", "lease", "a")
+    }
+
+    async fn respond(self, request: Request<Body>) -> Response<Body> {
+        let result = if request.method() == Method::GET {
+            sleep(TRIP).await;
+            self.0.lock().unwrap().clone().ok_or((404, "NotFound"))
+        } else {
+            let body = request.into_body().collect_bytes().await.unwrap();
+            sleep(WRITE).await;
+            self.write(serde_json::from_slice(&body).unwrap())
+        };
+        sleep(TRIP).await;
+        let (code, body) = match result {
+            Ok(lease) => (200, lease),
+            Err((code, reason)) => (code, json!({"code": code, "reason": reason})),
+        };
+        let body = Body::from(body.to_string().into_bytes());
+        Response::builder().status(code).body(body).unwrap()
+    }
+
+    fn write(&self, mut lease: Value) -> Result<Value, (u16, &'static str)> {
+        let version = |lease: &Value| {
+            let version = lease["metadata"]["resourceVersion"].as_str()?;
+            version.parse::<u64>().ok()
+        };
+        let mut stored = self.0.lock().unwrap();
+        let current = stored.as_ref().and_then(version);
+        if version(&lease) != current {
+            return Err((409, "Conflict"));
+        }
+        lease["metadata"]["resourceVersion"] = json!((current.unwrap_or(0) + 1).to_string());
+        Ok(stored.insert(lease).clone())
+    }
+
+    /// The holder, once all requests have been carried out. Empty if there is none.
+    async fn holder(&self) -> String {
+        sleep(2 * WRITE).await;
+        let lease = self.0.lock().unwrap().clone().unwrap_or_default();
+        let holder = lease["spec"]["holderIdentity"].as_str();
+        holder.unwrap_or_default().to_owned()
+    }
+}
+
+fn stop_after(time: Duration) -> watch::Receiver<bool> {
+    let (sender, receiver) = watch::channel(false);
+    tokio::spawn(async move {
+        sleep(time).await;
+        sender.send_replace(true);
+    });
+    receiver
+}
+
+/// The times cover the election and the first two renewals.
+#[tokio::test(start_paused = true)]
+async fn the_lease_is_released_whenever_the_signal_arrives() {
+    let mut left_held = Vec::new();
+    for time in (0..6000).step_by(30).map(Duration::from_millis) {
+        let (server, stop) = (LeaseServer::default(), stop_after(time));
+        let work = stopped(stop.clone());
+        lead(work, Some(server.elector()), stop).await.unwrap();
+        if !server.holder().await.is_empty() {
+            left_held.push(time);
+        }
+    }
+    assert!(left_held.is_empty(), "held after a signal at {left_held:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_replica_ends_without_touching_the_lease() {
+    let (server, stop) = (LeaseServer::default(), stop_after(Duration::from_secs(3)));
+    let lease = json!({"spec": {"holderIdentity": "b"}});
+    server.write(lease).unwrap();
+    let work = async { panic!("only the leader works") };
+    lead(work, Some(server.elector()), stop).await.unwrap();
+    assert_eq!(server.holder().await, "b");
+}
+
+/// A request of that work may still arrive, and must not meet the next leader.
+#[tokio::test(start_paused = true)]
+async fn the_lease_is_left_to_expire_if_work_had_to_be_cut() {
+    let (server, stop) = (LeaseServer::default(), stop_after(Duration::from_secs(1)));
+    let work = std::future::pending();
+    lead(work, Some(server.elector()), stop).await.unwrap();
+    assert_eq!(server.holder().await, "a");
+}
+
+/// `install.yaml` is generated from the chart.
+#[test]
+fn kubernetes_waits_for_the_longest_shutdown() {
+    for file in ["install.yaml", "operator.yaml"] {
+        let path = format!("{}/../deploy/{file}", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(path).unwrap();
+        let deployment = serde_yaml::Deserializer::from_str(&text)
+            .map(|document| Value::deserialize(document).unwrap())
+            .find(|object| object["kind"] == "Deployment")
+            .unwrap();
+        let grace = &deployment["spec"]["template"]["spec"]["terminationGracePeriodSeconds"];
+        let grace = Duration::from_secs(grace.as_u64().unwrap());
+        assert!(grace > SHUTDOWN_TIME_MAX + lease::CALL_TIME_MAX, "{file}");
+    }
+}

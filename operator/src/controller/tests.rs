@@ -1,0 +1,60 @@
+//! How the controllers end.
+
+use std::convert::Infallible;
+
+use http::{Request, Response};
+use kube::client::Body;
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::*;
+
+const SIGNAL: Duration = Duration::from_secs(1);
+
+/// Runs all controllers, and returns the time from the signal to their end. The API server answers
+/// the requests for which `answer` has a list, and never the others.
+async fn shutdown_time(answer: fn(&http::Uri) -> Option<serde_json::Value>) -> Duration {
+    let service = tower::service_fn(move |request: Request<Body>| async move {
+        let Some(items) = answer(request.uri()) else {
+            return std::future::pending::<Result<_, Infallible>>().await;
+        };
+        let list = json!({"metadata": {"resourceVersion": "1"}, "items": items});
+        Ok(Response::new(Body::from(list.to_string().into_bytes())))
+    });
+    let options = Options {
+        namespace: None,
+        image: None,
+        reach: Reach::Direct,
+        identity: "a".to_owned(),
+        leads: Arc::new(|| true),
+    };
+    let (client, began) = (Client::new(service, "default"), Instant::now());
+    let all = run(client, options, Arc::default(), sleep(SIGNAL));
+    let _ = timeout(SIGNAL + SHUTDOWN_TIME_MAX, all).await;
+    began.elapsed() - SIGNAL
+}
+
+fn has_parameter(uri: &http::Uri, wanted: &str) -> bool {
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    parameters.any(|one| one == wanted)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_does_not_wait_for_the_first_lists() {
+    // The controllers of Consul's objects only start after such a request.
+    let time = shutdown_time(|uri| has_parameter(uri, "limit=1").then(|| json!([]))).await;
+    assert_eq!(time, Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_waits_for_a_reconciliation() {
+    let time = shutdown_time(|uri| {
+        let is_list = uri.path().ends_with('s') && !has_parameter(uri, "watch=true");
+        let cluster = json!({"metadata": {"namespace": "prod", "name": "c"}});
+        is_list.then(|| match uri.path().ends_with("/consulclusters") {
+            true => json!([cluster]),
+            false => json!([]),
+        })
+    });
+    assert_eq!(time.await, SHUTDOWN_TIME_MAX);
+}
