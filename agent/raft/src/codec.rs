@@ -329,39 +329,6 @@ fn decode_entry_with(bytes: &[u8], to_bytes: impl FnOnce(&[u8]) -> Bytes) -> Res
     Ok(Entry { log_id, payload })
 }
 
-/// Appends each entry of `entries`, preceded by its length (`u32`, little endian), to `out`.
-pub fn encode_entries(entries: &[Entry], out: &mut Vec<u8>) {
-    for entry in entries {
-        let start = out.len();
-        out.extend_from_slice(&[0; 4]);
-        encode_entry(entry, out);
-        let len = u32::try_from(out.len() - start - 4).expect("an entry is far below 4 GiB");
-        out[start..start + 4].copy_from_slice(&len.to_le_bytes());
-    }
-}
-
-/// Decodes entries that were encoded with [`encode_entries`]. The payloads share the memory of `bytes`.
-///
-/// # Errors
-/// The bytes are not complete entries of this version.
-pub fn decode_entries(bytes: &Bytes) -> Result<Vec<Entry>, Error> {
-    let mut entries = Vec::new();
-    let mut rest = bytes.clone();
-    while !rest.is_empty() {
-        let Some(le) = rest.first_chunk::<4>() else {
-            return Err(Error::Truncated);
-        };
-        let end = usize::try_from(u32::from_le_bytes(*le))
-            .ok()
-            .and_then(|len| len.checked_add(4))
-            .filter(|end| *end <= rest.len())
-            .ok_or(Error::Truncated)?;
-        entries.push(decode_entry_shared(&rest.slice(4..end))?);
-        rest = rest.slice(end..);
-    }
-    Ok(entries)
-}
-
 /// [`encode`] of a log id.
 pub fn encode_log_id(id: &LogId) -> Vec<u8> {
     encode(&WireLogId::from(id))
@@ -448,13 +415,11 @@ mod tests {
 
     #[test]
     fn all_kinds_of_entries_round_trip() {
-        let mut bytes = Vec::new();
-        encode_entries(&entries(), &mut bytes);
-        assert_eq!(decode_entries(&Bytes::from(bytes)).unwrap(), entries());
         for entry in entries() {
             let mut bytes = Vec::new();
             encode_entry(&entry, &mut bytes);
             assert_eq!(decode_entry(&bytes).unwrap(), entry);
+            assert_eq!(decode_entry_shared(&bytes.into()).unwrap(), entry);
         }
     }
 
@@ -519,7 +484,7 @@ mod tests {
             let _ = decode_vote(&bytes);
             let _ = decode_stored_membership(&bytes);
             let _ = decode::<WireSnapshotMeta>(&bytes);
-            let _ = decode_entries(&Bytes::from(bytes));
+            let _ = decode_entry_shared(&Bytes::from(bytes));
         }
     }
 }

@@ -97,31 +97,27 @@ fn peer(net: Arc<FakeNet>) -> Peer {
     };
     let identity = Identity::open(&env, "/".as_ref(), false).unwrap();
     identity.adopt(Uuid::from_u128(1)).unwrap();
-    let server = OtherServer {
-        shared: Arc::new(Shared {
-            identity: Arc::new(identity),
-            addresses: AddressBook::default(),
-            versions: Arc::default(),
-            votes: Pool::new(
-                env.net.clone(),
-                env.random.clone(),
-                Arc::default(),
-                Purpose::Raft,
-            ),
-            reconnects: Reconnects::new(env.random.clone()),
-            replaced: ArcSwap::default(),
-            contacts: Arc::default(),
-            timeout: Duration::from_millis(800),
-            env,
-        }),
-        target: 2,
-        configured: ([127, 0, 0, 1], 1).into(),
+    let shared = Arc::new(Shared {
+        identity: Arc::new(identity),
+        addresses: AddressBook::default(),
+        versions: Arc::default(),
+        votes: Pool::new(
+            env.net.clone(),
+            env.random.clone(),
+            Arc::default(),
+            Purpose::Raft,
+        ),
+        reconnects: Reconnects::new(env.random.clone()),
+        replaced: ArcSwap::default(),
+        contacts: Arc::default(),
+        timeout: Duration::from_millis(800),
+        env,
+    });
+    let node = PeerNode {
+        addr: ([127, 0, 0, 1], 1).into(),
+        ..PeerNode::default()
     };
-    Peer {
-        server,
-        append: None,
-        opening: None,
-    }
+    Peer::new(shared, 2, &node)
 }
 
 /// A heartbeat is dropped after a fixed time. To open a connection may take several round trips, each as long as that.
