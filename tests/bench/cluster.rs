@@ -13,7 +13,8 @@ use tests::{Cluster, Connection, SERVERS, eventually, run, write_until_accepted}
 use crate::servers::{consul, consul_config, start};
 use crate::table::{Figure, Goal, Row, Who, row};
 use crate::usage::memory;
-use crate::{REQUEST_LIMIT, VALUE, cores, setting};
+use crate::value::{VALUE, changed};
+use crate::{REQUEST_LIMIT, cores, setting};
 
 /// Connections that write at once under full load, spread over the three servers.
 const WRITERS: usize = 64;
@@ -168,10 +169,10 @@ fn hand_over() -> f64 {
         std::thread::scope(|scope| {
             let longest = scope.spawn(|| {
                 let mut connection = Connection::open(writer, REQUEST_LIMIT).expect("it runs");
-                let mut longest = Duration::ZERO;
+                let (mut longest, mut value) = (Duration::ZERO, VALUE);
                 while !stop.load(Ordering::Relaxed) {
                     let begun = Instant::now();
-                    let reply = connection.request("PUT", "/v1/kv/handed", &VALUE);
+                    let reply = connection.request("PUT", "/v1/kv/handed", changed(&mut value));
                     assert_eq!(reply.expect("an answer").status, 200);
                     longest = longest.max(begun.elapsed());
                     writes.fetch_add(1, Ordering::Relaxed);
@@ -210,9 +211,10 @@ fn under_load(time: Duration) -> (Figure, u64) {
                 scope.spawn(move || {
                     let mut connection =
                         Connection::open(address, REQUEST_LIMIT).expect("a server that runs");
-                    let path = format!("/v1/kv/load/{writer}");
+                    let (path, mut value) = (format!("/v1/kv/load/{writer}"), VALUE);
                     while !stop.load(Ordering::Relaxed) {
-                        let reply = connection.request("PUT", &path, &VALUE).expect("an answer");
+                        let reply = connection.request("PUT", &path, changed(&mut value));
+                        let reply = reply.expect("an answer");
                         assert_eq!(reply.status, 200, "{}", reply.text());
                         writes.fetch_add(1, Ordering::Relaxed);
                     }

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tests::Connection;
 
-use crate::{REQUEST_LIMIT, VALUE};
+use crate::REQUEST_LIMIT;
+use crate::value::VALUE;
 
 /// Keys of a transaction. Consul allows twice as many; these leave more entries in the log, as single writes would.
 const BATCH: usize = 64;

@@ -19,6 +19,7 @@ mod secure;
 mod servers;
 mod table;
 mod usage;
+mod value;
 mod waiting;
 
 use std::fs;
@@ -29,9 +30,6 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tests::binary;
 
 use table::{Part, Row, Who};
-
-/// Bytes of a value, as in the goals.
-const VALUE: [u8; 128] = [b'x'; 128];
 
 /// Bounds a hang of one request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(20);

@@ -11,7 +11,8 @@ use tests::{Agent, Cluster, Connection, Http, SERVERS, eventually};
 
 use crate::fill::fill;
 use crate::table::{Goal, Row, row};
-use crate::{REQUEST_LIMIT, VALUE, cores, setting};
+use crate::value::{VALUE, changed};
+use crate::{REQUEST_LIMIT, cores, setting};
 
 /// Longest that a write may wait because of all this, in milliseconds.
 const STALL_MAX_MS: f64 = 50.0;
@@ -20,7 +21,7 @@ const STALL_MAX_MS: f64 = 50.0;
 const BESIDE: usize = 4;
 
 /// What each of their writes holds: a snapshot is due when the log has grown by as much as the state is large.
-static FILLER: [u8; 4096] = [b'f'; 4096];
+const FILLER: [u8; 4096] = [b'f'; 4096];
 
 /// What was seen of the writes in some stretch of time.
 #[derive(Clone, Copy, Default)]
@@ -37,10 +38,10 @@ struct Probe {
 
 impl Probe {
     fn run(&self, server: Http) {
-        let mut connection = open(server);
+        let (mut connection, mut value) = (open(server), VALUE);
         while !self.stop.load(Ordering::Relaxed) {
             let begun = Instant::now();
-            put(&mut connection, "probe", &VALUE);
+            put(&mut connection, "probe", &mut value);
             let took = begun.elapsed();
             let mut seen = self.seen.lock().expect("nobody panics while it holds this");
             seen.writes += 1;
@@ -61,9 +62,9 @@ fn open(server: Http) -> Connection {
     Connection::open(server.address, REQUEST_LIMIT).expect("the server answers")
 }
 
-fn put(connection: &mut Connection, key: &str, value: &[u8]) {
+fn put(connection: &mut Connection, key: &str, value: &mut [u8]) {
     let reply = connection
-        .request("PUT", &format!("/v1/kv/{key}"), value)
+        .request("PUT", &format!("/v1/kv/{key}"), changed(value))
         .expect("the server answers");
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
@@ -148,9 +149,9 @@ fn beside(server: &Agent, work: impl FnOnce(&Agent)) {
         for writer in 0..BESIDE {
             let stop = &stop;
             scope.spawn(move || {
-                let mut connection = open(http);
+                let (mut connection, mut value) = (open(http), FILLER);
                 while !stop.load(Ordering::Relaxed) {
-                    put(&mut connection, &format!("filler/{writer}"), &FILLER);
+                    put(&mut connection, &format!("filler/{writer}"), &mut value);
                 }
             });
         }

@@ -7,7 +7,6 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,6 +14,8 @@ use rustix::buffer::spare_capacity;
 use rustix::event::epoll;
 use rustls_pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
+
+use crate::value::changed;
 
 /// An answer that takes longer is an error.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
@@ -165,14 +166,10 @@ impl Share {
     }
 }
 
-/// Ends the value of a PUT with a number that no other had. Agents and Consul skip a write that changes nothing, etcd does not.
+/// Changes the value of a PUT, which is the end of the request.
 fn change_value(request: &mut [u8]) {
-    static WRITES: AtomicU64 = AtomicU64::new(0);
     if request.starts_with(b"PUT") {
-        let end = request
-            .last_chunk_mut()
-            .expect("a value of eight bytes or more");
-        *end = WRITES.fetch_add(1, Ordering::Relaxed).to_le_bytes();
+        changed(request);
     }
 }
 

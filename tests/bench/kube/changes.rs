@@ -9,9 +9,9 @@ use tests::{
     wait_for,
 };
 
-use crate::VALUE;
 use crate::fill::fill;
 use crate::table::{Goal, Row, count, row};
+use crate::value::VALUE;
 
 /// Longest that nobody may take a write in a planned change.
 const GAP_MAX: Duration = Duration::from_secs(1);

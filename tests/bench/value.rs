@@ -1,0 +1,16 @@
+//! What the benchmark writes.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Bytes of a value, as in the goals.
+pub(crate) const VALUE: [u8; 128] = [b'x'; 128];
+
+/// Ends `value` with a number that no other had. Agents and Consul skip a write that changes nothing, etcd does not.
+pub(crate) fn changed(value: &mut [u8]) -> &[u8] {
+    static WRITES: AtomicU64 = AtomicU64::new(0);
+    let end = value
+        .last_chunk_mut()
+        .expect("a value of eight bytes or more");
+    *end = WRITES.fetch_add(1, Ordering::Relaxed).to_le_bytes();
+    value
+}
