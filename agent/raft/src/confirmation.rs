@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::TypeConfig;
+use super::contacts::Quorum;
 use super::lease::{Lease, quorum};
 use super::log::LogReader;
 use super::network::{Peer, Shared as Network};
@@ -67,7 +68,7 @@ impl DirectConfirmation {
         let vote = {
             let metrics = self.metrics.borrow_watched();
             // The only voter has nobody to ask.
-            let has_others = self.lease.active(&metrics, contacts).is_some();
+            let has_others = matches!(quorum(&metrics, contacts), Quorum::At(_));
             if !has_others || !self.lease.needs_only_confirmation(&metrics, last, asked) {
                 return false;
             }
