@@ -1,6 +1,7 @@
 //! Types that several crates share: HCL and JSON documents, durations, names, secrets, coordinates, versions of formats,
 //! and the keys that a reload applies. Pure.
 
+pub mod alarm;
 pub mod coordinate;
 pub mod document;
 pub mod duration;
