@@ -2,7 +2,7 @@ apiVersion: v2
 name: consulcluster-operator
 description: Forms clusters of Consul servers by the documented manual bootstrap, once, and keeps them healthy
 type: application
-version: 0.2.0
-appVersion: "0.2.0"
+version: 0.3.0
+appVersion: "0.3.0"
 kubeVersion: ">=1.29.0-0"
 keywords: [consul, raft, operator]
