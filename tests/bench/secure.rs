@@ -125,7 +125,9 @@ fn trust(folder: &Path) -> ClientConfig {
     let authority = CertificateDer::from_pem_file(folder.join("consul-agent-ca.pem"));
     let added = roots.add(authority.expect("a certificate"));
     added.expect("a valid certificate");
-    ClientConfig::builder()
+    ClientConfig::builder_with_provider(agent_client::tls::crypto_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("the provider has them")
         .with_root_certificates(roots)
         .with_no_client_auth()
 }

@@ -37,13 +37,22 @@ pub struct ClientTls {
     pub skip_verify: bool,
 }
 
+/// The algorithms of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but it is in the binary anyway, and builds much faster than aws-lc"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 impl ClientTls {
     /// Loads the files.
     ///
     /// # Errors
     /// The first file that cannot be read or parsed.
     pub fn load(&self) -> Result<Arc<ClientConfig>, Error> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let builder = builder(Arc::clone(&provider))?;
         let roots = files::authorities(self.ca_file.as_deref(), self.ca_path.as_deref())?;
         let builder = match self.skip_verify {
@@ -71,7 +80,7 @@ impl ClientTls {
         if roots.is_empty() {
             return Err(refused("there is none"));
         }
-        let config = builder(Arc::new(ring::default_provider()))?
+        let config = builder(Arc::new(crypto_provider()))?
             .with_root_certificates(roots)
             .with_no_client_auth();
         Ok(Arc::new(config))

@@ -333,9 +333,11 @@ fn meta_records(name: &Name, meta: &BTreeMap<String, String>, ttl: u32) -> Vec<R
         if strings.is_empty() {
             strings.push(b"");
         }
-        Record::from_rdata(name.clone(), ttl, RData::TXT(TXT::from_bytes(strings)))
+        // Fails only for a text that fits into no message.
+        let text = TXT::try_new(strings.into_iter()).ok()?;
+        Some(Record::from_rdata(name.clone(), ttl, RData::TXT(text)))
     };
-    meta.iter().map(record).collect()
+    meta.iter().filter_map(record).collect()
 }
 
 /// The TTL for the exact name, otherwise for the longest pattern `PREFIX*` that matches.

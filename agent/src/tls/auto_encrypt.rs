@@ -8,7 +8,7 @@ use arc_swap::ArcSwapOption;
 use tokio_rustls::rustls::client::ResolvesClientCert;
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::crypto::{
-    CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature,
+    CryptoProvider, verify_tls12_signature, verify_tls13_signature,
 };
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -46,7 +46,7 @@ impl OwnCertificate {
         // The library's error is dropped: it may quote the key.
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
             .map_err(|_| error("there is no private key".to_owned()))?;
-        let own = CertifiedKey::from_der(chain, key, &ring::default_provider());
+        let own = CertifiedKey::from_der(chain, key, &agent_client::tls::crypto_provider());
         let own = own.map_err(|source| error(source.to_string()))?;
         self.0.store(Some(Arc::new(own)));
         Ok(())
@@ -88,7 +88,7 @@ impl MeshRoots {
             self.0.store(None);
             return Ok(());
         }
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(agent_client::tls::crypto_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         let verifier = verifier
             .build()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{
@@ -133,7 +133,7 @@ fn versions(min: TlsVersion) -> &'static [&'static SupportedProtocolVersion] {
 
 /// The cryptography provider, limited to the configured cipher suites for TLS 1.2.
 fn provider(tls: &TlsInterface) -> Result<Arc<CryptoProvider>, Error> {
-    let mut provider = ring::default_provider();
+    let mut provider = agent_client::tls::crypto_provider();
     if tls.cipher_suites.is_empty() {
         return Ok(Arc::new(provider));
     }

@@ -68,7 +68,9 @@ fn server_config([certificate, key]: [&Path; 2]) -> io::Result<ServerConfig> {
         .collect::<Result<_, _>>()
         .map_err(io::Error::other)?;
     let key = PrivateKeyDer::from_pem_file(key).map_err(io::Error::other)?;
-    ServerConfig::builder()
+    ServerConfig::builder_with_provider(agent_client::tls::crypto_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("the provider has them")
         .with_no_client_auth()
         .with_single_cert(certificates, key)
         .map_err(io::Error::other)

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::client::verify_server_name;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::{Error as PemError, PemObject as _};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -67,7 +66,7 @@ pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Resu
             good.begins - now
         ));
     }
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(super::crypto_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .map_err(|error| format!("ca.crt: {error}"))?;
@@ -99,7 +98,7 @@ fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, String> {
     // The library's error may quote the key.
     let key = PrivateKeyDer::from_pem_slice(normalize(&pair.key).as_bytes())
         .map_err(|_| "tls.key: there is no private key in PEM form".to_owned())?;
-    CertifiedKey::from_der(chain.clone(), key, &ring::default_provider())
+    CertifiedKey::from_der(chain.clone(), key, &super::crypto_provider())
         .map_err(|error| format!("tls.crt and tls.key do not belong together: {error}"))?;
     Ok(chain)
 }
