@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use bytes::BufMut;
-use foca::{Member, Message};
+use foca::{Member, Message, State};
 use uuid::Uuid;
 
 use super::Tags;
+use super::affiliation::Summary;
 use super::encryption::is_encrypted_datagram;
 use super::identity::Identity;
 use super::record::{Intent, Record};
@@ -199,6 +200,31 @@ pub(crate) struct Entry {
     pub(crate) record: Option<Record>,
 }
 
+impl Entry {
+    /// An entry with only SWIM's part.
+    pub(crate) fn of(member: Member<Identity>) -> Self {
+        Self {
+            member,
+            down_for: Duration::ZERO,
+            intent: None,
+            record: None,
+        }
+    }
+
+    /// The member's tags; none if they are not known.
+    pub(crate) fn tags(&self) -> Tags {
+        let record = self.record.as_ref();
+        record.map_or_else(Tags::new, |record| record.tags.clone())
+    }
+
+    /// Whether the member has left in this generation.
+    pub(crate) fn has_left(&self) -> bool {
+        self.intent.is_some_and(|(generation, intent)| {
+            generation >= self.member.id().generation && intent == Intent::Left
+        })
+    }
+}
+
 /// Digest of a node's state: sums of hashes, independent of the order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Digest {
@@ -221,9 +247,34 @@ pub(crate) struct Exchange {
     pub(crate) events: Vec<UserEvent>,
     /// Digest of the sender's state. In a [`FrameKind::Sync`] request, it asks for only the parts that differ.
     pub(crate) digest: Option<Digest>,
+    /// In a join and its answer since release 0.3.0: the sender's cluster. It follows the digest, and needs one.
+    pub(crate) summary: Option<Summary>,
 }
 
 impl Exchange {
+    /// A message without content.
+    pub(crate) fn new(instance: u64, identity: Identity, to: Option<Uuid>, pool: &str) -> Self {
+        Self {
+            hello: Hello {
+                instance,
+                identity,
+                to,
+                datacenter: pool.to_owned(),
+            },
+            entries: Vec::new(),
+            event_clock: 0,
+            events: Vec::new(),
+            digest: None,
+            summary: None,
+        }
+    }
+
+    /// The sender's own entry, which is the first if it is sent.
+    pub(crate) fn sender_entry(&self) -> Option<&Entry> {
+        let first = self.entries.first();
+        first.filter(|entry| *entry.member.id() == self.hello.identity)
+    }
+
     /// Encodes the payload of a frame.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + 256 * self.entries.len());
@@ -257,6 +308,11 @@ impl Exchange {
         if let Some(digest) = self.digest {
             out.put_u64(digest.states);
             out.put_u64(digest.events);
+            if let Some(summary) = self.summary {
+                out.put_u32(summary.voters);
+                out.put_u64(summary.last_index);
+                out.put_u64(summary.age.as_secs());
+            }
         }
         out
     }
@@ -293,7 +349,16 @@ impl Exchange {
                 events: reader.u64()?,
             }),
         };
+        let summary = match reader.0.is_empty() {
+            true => None,
+            false => Some(Summary {
+                voters: reader.u32()?,
+                last_index: reader.u64()?,
+                age: Duration::from_secs(reader.u64()?),
+            }),
+        };
         Ok(Self {
+            summary,
             hello,
             entries,
             event_clock,
@@ -365,6 +430,12 @@ impl Item {
             _ => return Ok(None),
         }))
     }
+}
+
+/// The sender of foca's data, and its incarnation.
+pub(crate) fn sender_of(data: &[u8]) -> Result<Member<Identity>> {
+    let mut reader = Reader(data);
+    Ok(Member::new(reader.identity()?, reader.u16()?, State::Alive))
 }
 
 /// Appends an item to a datagram that responds to a probe, if it fits. Other datagrams are not changed.

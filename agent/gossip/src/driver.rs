@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
-use super::codec::{DATAGRAM_MAX, Exchange, FrameKind, decode_datagram};
+use super::codec::{DATAGRAM_MAX, Entry, Exchange, FrameKind, decode_datagram, sender_of};
 use super::events::MemberView;
 use super::foca_codec::Codec;
 use super::identity::Identity;
@@ -23,14 +23,16 @@ use super::metadata::{MemberMetadata, SharedMetadata};
 use super::snapshot::{KnownMember, Snapshot, Writer};
 use super::swim::{Due, Health, Outbox, SuspectCheck, Swim, Timers, config};
 use super::user::UserEvent;
-use super::{JoinError, Settings, Shared, Tags};
+use super::{Event, JoinError, Settings, Shared, Tags};
 use agent_env::{Datagrams, Env};
 use agent_types::coordinate::Vivaldi;
 
+mod clusters;
 mod compare;
 mod exchange;
 mod leave;
 mod local;
+mod moves;
 mod publish;
 mod suspicion;
 
@@ -97,6 +99,12 @@ pub(crate) enum Command {
         purpose: ExchangePurpose,
         result: Result<Exchange, JoinError>,
     },
+    /// The old addresses of these moves have been probed.
+    Probed {
+        moves: Vec<moves::Move>,
+        /// The exchange that waits for it.
+        waiting: Option<Box<Command>>,
+    },
     /// Result of writing a snapshot.
     SnapshotWritten(std::io::Result<()>),
     /// Stops without notifying other members.
@@ -114,6 +122,8 @@ pub(crate) enum ExchangePurpose {
     Fetch { id: Uuid, attempt: u32 },
     /// Checking whether a suspected member is alive.
     SuspectCheck(SuspectCheck),
+    /// Finding out about the cluster of a foreign member.
+    Confront,
 }
 
 /// How far this node has left the pool.
@@ -164,6 +174,8 @@ pub(crate) struct Driver {
     token: TimerToken,
     /// Suspects that are being checked over TCP.
     checking: BTreeSet<Uuid>,
+    /// Updates that wait for a probe of the member's old address.
+    held: BTreeMap<Uuid, Entry>,
     /// When this node returned after being declared dead.
     rejoins: Vec<Instant>,
     /// Number of living members that foca's parameters are set for.
@@ -248,6 +260,7 @@ impl Driver {
             fetching_all: false,
             token: 0,
             checking: BTreeSet::new(),
+            held: BTreeMap::new(),
             rejoins: Vec::new(),
             sized_for: 1,
             known_members: snapshot.members,
@@ -328,6 +341,14 @@ impl Driver {
     }
 
     fn handle_command(&mut self, command: Command) {
+        let moves = match &command {
+            Command::Answer { kind, request, .. } => self.moves_in(*kind, request),
+            Command::Joined { answer, .. } => self.moves_in(FrameKind::Join, answer),
+            _ => Vec::new(),
+        };
+        if !moves.is_empty() {
+            return self.probe_moves(moves, Some(command));
+        }
         match command {
             Command::Request { kind, to, reply } => {
                 let _ = reply.send(self.request(kind, to));
@@ -365,6 +386,7 @@ impl Driver {
                 let _ = reply.send(members);
             }
             Command::Exchanged { purpose, result } => self.exchanged(purpose, result),
+            Command::Probed { moves, waiting } => self.probed(moves, waiting.map(|boxed| *boxed)),
             Command::SnapshotWritten(result) => {
                 // Logged once while the disk stays full; the write is retried.
                 let failed_before = std::mem::replace(&mut self.snapshot_failed, result.is_err());
@@ -386,6 +408,7 @@ impl Driver {
             return;
         }
         let result = match decode_datagram(datagram) {
+            Ok(data) if self.is_refused(data) => Err("its sender is not a member".to_owned()),
             Ok(data) => self
                 .swim
                 .handle_data(data, &mut self.outbox)
@@ -406,6 +429,14 @@ impl Driver {
                 .fetch_add(1, Ordering::Relaxed);
             tracing::debug!(target: "serf", "dropped a datagram: error={reason}");
         }
+    }
+
+    /// Whether a datagram comes from another cluster, or from a living member's id at another address.
+    fn is_refused(&self, data: &[u8]) -> bool {
+        sender_of(data).is_ok_and(|sender| {
+            let mut metadata = self.metadata.lock();
+            metadata.is_foreign(sender.id()) || metadata.hold_move(&Entry::of(sender)).is_some()
+        })
     }
 
     /// Handles the next timer that is due, if any.
@@ -446,6 +477,7 @@ impl Driver {
             self.schedule();
             self.refresh();
             self.check_reported_deaths();
+            self.hold_moves();
             if !self.refute() && self.swim.identity() == &self.identity {
                 break;
             }
@@ -453,8 +485,11 @@ impl Driver {
         }
         self.resize();
         for (to, datagram) in std::mem::take(&mut self.outbox.datagrams) {
-            if let Err(e) = self.socket.send_to(&datagram, to).await {
-                tracing::debug!(target: "serf", "cannot send: to={to} error={e}");
+            if self.metadata.lock().is_foreign(&to) {
+                continue;
+            }
+            if let Err(e) = self.socket.send_to(&datagram, to.addr).await {
+                tracing::debug!(target: "serf", "cannot send: to={} error={e}", to.addr);
             }
         }
         let backlog = self.swim.custom_broadcast_backlog() as u64;
@@ -547,9 +582,18 @@ impl Driver {
         for id in missing {
             self.fetch_soon(id);
         }
-        if !events.is_empty() {
-            self.publish(events);
+        if events.is_empty() {
+            return;
         }
+        for event in &events {
+            if let Event::Reaped(member) = event {
+                self.confront(member.id);
+            }
+        }
+        self.follow_clusters(&events);
+        self.publish(events);
+        // This node may have taken on a cluster.
+        self.refresh();
     }
 
     /// Adapts foca's parameters to the size of the pool.

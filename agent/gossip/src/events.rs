@@ -23,7 +23,8 @@ struct SwimState {
 
 /// The member list as it is published.
 ///
-/// A member is listed once its record is known, until it is removed. Among living members, a name belongs to whoever
+/// A member is listed once its record is known, until it is removed or turns out to be of another cluster.
+/// Among living members, a name belongs to whoever
 /// had it first; a second one is not listed while the first is alive.
 pub(crate) struct MemberView {
     swim: BTreeMap<Uuid, SwimState>,
@@ -183,6 +184,9 @@ impl MemberView {
         let state = self.swim.get(&id)?;
         let status = status(state.up, metadata.intent_for(&state.identity))?;
         let record = metadata.record(id)?;
+        if metadata.is_foreign(&state.identity) {
+            return None;
+        }
         if state.up && record.generation < state.identity.generation {
             // The member is in a new generation and its record has not arrived: keep the old entry.
             return self.listed.get(&id).map(|member| Member::clone(member));
@@ -321,34 +325,19 @@ pub(crate) fn apply(event: &Event, members: &mut Vec<Arc<Member>>) {
 
 /// Returns why two pools cannot merge: a living member of one has the name of a living member of the other.
 ///
-/// `newcomer`, which asks to join, must not have the node id of another member either. A member whose address the
-/// newcomer now has does not count: it cannot be running any more.
+/// A member whose address `newcomer`, which asks to join, now has
+/// does not count: it cannot be running any more.
 pub(crate) fn collision(
     ours: &[&Identity],
     newcomer: &Identity,
     theirs: &[Entry],
 ) -> Option<String> {
-    let same_id = ours.iter().find(|our| {
-        our.id == newcomer.id
-            && our.addr != newcomer.addr
-            && our.folded_name() != newcomer.folded_name()
-    });
-    if let Some(holder) = same_id {
-        return Some(format!(
-            "node id {} of '{}' at {} is in use by '{}' at {}",
-            newcomer.id, newcomer.name, newcomer.addr, holder.name, holder.addr
-        ));
-    }
     let by_name: BTreeMap<String, &Identity> =
         ours.iter().map(|our| (our.folded_name(), *our)).collect();
     let up = theirs
         .iter()
         .filter(|entry| entry.member.state() != foca::State::Down)
-        .filter(|entry| {
-            entry.intent.is_none_or(|(generation, intent)| {
-                generation < entry.member.id().generation || intent != Intent::Left
-            })
-        })
+        .filter(|entry| !entry.has_left())
         .map(|entry| entry.member.id());
     std::iter::once(newcomer).chain(up).find_map(|their| {
         let holder = by_name.get(&their.folded_name())?;

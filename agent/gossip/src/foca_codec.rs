@@ -7,8 +7,8 @@ use bytes::{Buf, BufMut};
 use foca::{Header, Member, Message};
 use tokio::time::Instant;
 
-use super::codec::DecodeError;
 use super::codec::wire::{put_identity, put_member, put_message, put_whole, read_from};
+use super::codec::{DecodeError, Entry};
 use super::identity::Identity;
 use super::metadata::SharedMetadata;
 
@@ -72,6 +72,11 @@ impl foca::Codec<Identity> for Codec {
 
     fn decode_member(&mut self, buf: impl Buf) -> Result<Member<Identity>, DecodeError> {
         let member = read_from(buf, |reader| reader.member())?;
-        Ok(self.metadata.lock().downgrade_death(member))
+        let (update, mut metadata) = (Entry::of(member), self.metadata.lock());
+        Ok(match metadata.hold_move(&update) {
+            // foca needs an update, and this one changes nothing.
+            Some(holder) => Member::alive(holder),
+            None => metadata.downgrade_death(update.member),
+        })
     }
 }

@@ -1,6 +1,7 @@
 //! Membership by gossip: SWIM (foca) over UDP, and a TCP path for joins and state exchange.
 //!
-//! This crate knows members and their tags, but nothing of Raft or the catalog.
+//! This crate knows members and their tags, but nothing of Raft or the catalog. It keeps copies of members and agents of
+//! other clusters out of the pool (`driver::moves`, `driver::clusters`).
 //! - SWIM decides who is alive. Its identity is small: node id, name, address, generation.
 //! - Tags and intents to leave travel beside it: in the same datagrams if they fit, and in the TCP exchanges for joins,
 //!   checks of suspects and periodic comparisons.
@@ -37,11 +38,14 @@ use uuid::Uuid;
 use agent_env::Env;
 use agent_types::coordinate::Coordinate;
 
+pub mod affiliation;
 mod codec;
+mod conflicts;
 mod driver;
 mod encryption;
 mod events;
 mod foca_codec;
+mod holder;
 mod identity;
 mod keyring;
 mod metadata;
@@ -62,7 +66,9 @@ use driver::Command;
 use shared::Shared;
 use snapshot::KnownMember;
 
+pub use conflicts::Conflict;
 pub use encryption::Encryption;
+pub use holder::check_not_running;
 pub use keyring::{KeyText, KeyringOp};
 pub use settings::Settings;
 pub use start::start;
@@ -162,6 +168,17 @@ pub enum StartError {
     /// The keyring cannot be read or written.
     #[error("{0}")]
     Keyring(String),
+    /// This node runs already.
+    #[error(
+        "refusing to start: node '{name}' is running at {address}, where this data directory was last used. {}",
+        conflicts::DUPLICATE_REMEDY
+    )]
+    Duplicate {
+        /// The node name.
+        name: String,
+        /// Gossip address of the process that runs.
+        address: SocketAddr,
+    },
 }
 
 /// No member has this name.
@@ -199,7 +216,7 @@ pub enum JoinError {
     /// This agent is not a member of that pool.
     #[error("{0}")]
     NoPool(&'static str),
-    /// One of the two sides refused: another datacenter, or a name in use.
+    /// One of the two sides refused: another datacenter or cluster, or a name or node id in use.
     #[error("{address} refused the join: {reason}")]
     Refused {
         /// The resolved address.
@@ -256,6 +273,20 @@ impl Gossip {
     /// This node.
     pub fn local(&self) -> Arc<Member> {
         self.shared.local.load_full()
+    }
+
+    /// The copies of members and the agents of other clusters that were refused a short time ago. One with this node's
+    /// id and address means that others have refused this node.
+    pub fn conflicts(&self) -> Vec<Conflict> {
+        self.shared.conflicts.list()
+    }
+
+    /// Sets what this node tells about its cluster when a join is refused. Only the first call has an effect.
+    pub fn set_summary(
+        &self,
+        summarize: impl Fn() -> affiliation::Summary + Send + Sync + 'static,
+    ) {
+        let _ = self.shared.summarize.set(Box::new(summarize));
     }
 
     /// A counter that changes with [`Gossip::members`].

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use foca::{BroadcastHandler, Incarnation, Invalidates, Member, State};
+use foca::{BroadcastHandler, Identity as _, Incarnation, Invalidates, Member, State};
 use uuid::Uuid;
 
+use super::affiliation::are_foreign;
 use super::codec::{DecodeError, Entry, Item};
 use super::identity::Identity;
 use super::probes::Probes;
@@ -36,6 +37,10 @@ pub(crate) struct MemberMetadata {
     living: BTreeMap<Uuid, Identity>,
     /// Living members that others have declared dead, to be checked.
     reported_deaths: Vec<(Identity, Incarnation)>,
+    /// Updates that would move a living member to another address, to be checked.
+    claimed_moves: Vec<Entry>,
+    /// Living members whose address has just failed a probe.
+    released: Vec<Identity>,
     /// Highest generation in which others know statements about this node that it has not made.
     claimed: Option<u64>,
     /// User events.
@@ -56,6 +61,8 @@ impl MemberMetadata {
             touched: Vec::new(),
             living: BTreeMap::new(),
             reported_deaths: Vec::new(),
+            claimed_moves: Vec::new(),
+            released: Vec::new(),
             claimed: None,
             user: UserEvents::default(),
             probes: Probes::default(),
@@ -201,6 +208,43 @@ impl MemberMetadata {
     /// Records that SWIM considers this member dead.
     pub(crate) fn set_dead(&mut self, id: Uuid) {
         self.living.remove(&id);
+    }
+
+    /// Whether this generation of a member belongs to another cluster than this node.
+    pub(crate) fn is_foreign(&self, who: &Identity) -> bool {
+        let records = self.record(self.own).zip(self.record(who.id));
+        records.is_some_and(|(own, theirs)| {
+            theirs.generation >= who.generation && are_foreign(&own.tags, &theirs.tags)
+        })
+    }
+
+    /// The living member that has the node id of `claimant` at another address.
+    pub(crate) fn holder(&self, claimant: &Identity) -> Option<&Identity> {
+        self.living.get(&claimant.id).filter(|holder| {
+            holder.addr != claimant.addr
+                && self.intent_for(holder) != Some(Intent::Left)
+                && !self.released.contains(holder)
+        })
+    }
+
+    /// If `update` names a living member at another address, returns that member. The update must not be applied then.
+    /// It is kept for [`Self::take_claimed_moves`], unless it is outdated.
+    pub(crate) fn hold_move(&mut self, update: &Entry) -> Option<Identity> {
+        let holder = self.holder(update.member.id())?.clone();
+        if update.member.id().win_addr_conflict(&holder) {
+            self.claimed_moves.push(update.clone());
+        }
+        Some(holder)
+    }
+
+    /// Takes the moves that must be checked.
+    pub(crate) fn take_claimed_moves(&mut self) -> Vec<Entry> {
+        std::mem::take(&mut self.claimed_moves)
+    }
+
+    /// Sets the members that may move now.
+    pub(crate) fn set_released(&mut self, released: Vec<Identity>) {
+        self.released = released;
     }
 
     /// Turns a death that another member reports into a suspicion, unless the member announced its leave.

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::Tags;
 use super::encryption::Encryption;
+use super::identity::Identity;
 
 /// Default of [`Settings::events`].
 const EVENTS: usize = 1024;
@@ -78,6 +79,16 @@ impl Settings {
             track_coordinates: false,
             events: EVENTS,
             encryption: None,
+        }
+    }
+
+    /// This node in `generation`.
+    pub(crate) fn identity(&self, generation: u64) -> Identity {
+        Identity {
+            id: self.id,
+            name: self.name.as_str().into(),
+            addr: self.advertise,
+            generation,
         }
     }
 

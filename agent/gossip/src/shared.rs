@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use tokio::sync::{broadcast, watch};
 use uuid::Uuid;
 
+use super::affiliation::Summary;
+use super::conflicts::Conflicts;
 use super::encryption::{self, Sealer};
 use super::keyring::KeyringOp;
 use super::{Event, Member, UserEvent, codec, events};
@@ -33,6 +35,9 @@ pub(crate) struct Shared {
     pub(super) streams_dropped: AtomicU64,
     /// Errors that were logged for an address already.
     pub(super) reported: ReportedErrors,
+    pub(super) conflicts: Conflicts,
+    /// Describes this node's cluster; unset on clients.
+    pub(super) summarize: OnceLock<Box<dyn Fn() -> Summary + Send + Sync>>,
     /// Encryption; `None` for an unencrypted pool.
     pub(super) sealer: Option<Arc<Sealer>>,
 }
@@ -55,6 +60,8 @@ impl Shared {
             datagrams_dropped: AtomicU64::new(0),
             streams_dropped: AtomicU64::new(0),
             reported: ReportedErrors::default(),
+            conflicts: Conflicts::default(),
+            summarize: OnceLock::new(),
             sealer,
         }
     }

@@ -1,4 +1,5 @@
-//! The snapshot file, with which a restarted node finds its pool: its own generation and the known members.
+//! The snapshot file, with which a restarted node finds its pool: its own generation, address and cluster, and the known
+//! members.
 //!
 //! It is JSON, so that people can read and repair it. An invalid file is moved aside, never removed; the node must then
 //! join again.
@@ -29,6 +30,12 @@ pub(crate) struct Snapshot {
     pub(crate) left: bool,
     /// Members to contact after a restart.
     pub(crate) members: BTreeMap<Uuid, KnownMember>,
+    /// Address at which this node last ran. Release 0.2.0 does not write it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) address: Option<SocketAddr>,
+    /// The cluster that this node belongs to, until it leaves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<Uuid>,
 }
 
 /// A member to contact after a restart.
@@ -50,6 +57,8 @@ impl Snapshot {
             generation: 0,
             left: false,
             members: BTreeMap::new(),
+            address: None,
+            cluster: None,
         }
     }
 
@@ -82,6 +91,11 @@ impl Snapshot {
         self.members
             .retain(|_, member| newest - member.seen < max_age);
     }
+}
+
+/// The snapshot at `path`, if there is a valid one. Changes nothing.
+pub(crate) fn peek(env: &Env, path: &Path) -> Option<Snapshot> {
+    Snapshot::decode(&env.disk.read(path).ok()?).ok()
 }
 
 /// Reads the snapshot at `path`. A missing or invalid file counts as a node that has never run.

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
+use super::affiliation::{MEMBER_OF, is_server};
 use super::driver::{Driver, Parts};
 use super::encryption::{EncryptedSocket, Sealer};
-use super::identity::Identity;
 use super::snapshot::{self, Snapshot, Writer};
 use super::{Gossip, Member, Settings, Shared, StartError, Status, codec, sync};
 use agent_env::{Datagrams, Env, Listener, write_atomic};
@@ -32,26 +32,19 @@ pub async fn start(env: Env, mut settings: Settings) -> Result<Gossip, StartErro
         path: path.clone(),
         source,
     };
-    let sealer = match &settings.encryption {
-        None => None,
-        Some(encryption) => {
-            let opened = Sealer::open(&env, &settings.pool, encryption);
-            opened.map_err(StartError::Keyring)?.map(Arc::new)
-        }
-    };
+    let sealer = Sealer::of(&env, &settings)?;
     let (listener, socket, bound) = bind(&env, settings.bind).await?;
     settings.bind = bound;
     if settings.advertise.port() == 0 {
         settings.advertise.set_port(bound.port());
     }
     let (snapshot, may_rejoin) = open_snapshot(&env, &settings).map_err(in_snapshot)?;
+    // A server's cluster is that of its Raft data.
+    if let Some(cluster) = snapshot.cluster.filter(|_| !is_server(&settings.tags)) {
+        settings.tags.insert(MEMBER_OF, cluster.to_string());
+    }
     let settings = Arc::new(settings);
-    let identity = Identity {
-        id: settings.id,
-        name: settings.name.as_str().into(),
-        addr: settings.advertise,
-        generation: snapshot.generation,
-    };
+    let identity = settings.identity(snapshot.generation);
     let local = Member {
         name: settings.name.clone(),
         id: settings.id,
@@ -97,6 +90,17 @@ pub async fn start(env: Env, mut settings: Settings) -> Result<Gossip, StartErro
         settings,
         may_rejoin,
     })
+}
+
+impl Sealer {
+    /// The encryption of a pool with these settings; `None` if it has none.
+    pub(crate) fn of(env: &Env, settings: &Settings) -> Result<Option<Arc<Self>>, StartError> {
+        let Some(encryption) = &settings.encryption else {
+            return Ok(None);
+        };
+        let opened = Self::open(env, &settings.pool, encryption);
+        Ok(opened.map_err(StartError::Keyring)?.map(Arc::new))
+    }
 }
 
 fn check_settings(settings: &Settings) -> Result<(), StartError> {
@@ -160,6 +164,7 @@ fn open_snapshot(env: &Env, settings: &Settings) -> io::Result<(Snapshot, bool)>
     snapshot.forget_dead_members(settings.reconnect_timeout);
     snapshot.generation = now.max(snapshot.generation.saturating_add(1));
     snapshot.left = false;
+    snapshot.address = Some(settings.advertise);
     write_atomic(&*env.disk, path, &snapshot.encode())?;
     Ok((snapshot, may_rejoin))
 }

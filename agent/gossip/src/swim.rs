@@ -1,7 +1,6 @@
 //! Integration of foca: its parameters, its outputs and its timers.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
 
@@ -89,8 +88,8 @@ pub(crate) struct Outbox {
     coordinate: Vec<u8>,
     /// Notifications, in order.
     pub(crate) notifications: Vec<OwnedNotification<Identity>>,
-    /// Encoded datagrams to send.
-    pub(crate) datagrams: Vec<(SocketAddr, Vec<u8>)>,
+    /// Encoded datagrams to send, with their receivers.
+    pub(crate) datagrams: Vec<(Identity, Vec<u8>)>,
     /// Timers to set.
     pub(crate) timers: Vec<(Timer<Identity>, Duration)>,
 }
@@ -125,7 +124,7 @@ impl foca::Runtime<Identity> for Outbox {
             if !self.coordinate.is_empty() {
                 append_to_ack(&mut datagram, &self.coordinate);
             }
-            self.datagrams.push((to.addr, encode_datagram(&datagram)));
+            self.datagrams.push((to, encode_datagram(&datagram)));
         }
     }
 

@@ -12,10 +12,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::codec::{DecodeError, Exchange, FRAME_HEAD, FrameKind, decode_frame_head, encode_frame};
+use super::conflicts::{Conflict, says_in_use};
 use super::driver::Command;
-use super::encryption::{self, OpenError, is_encrypted_stream, was_closed};
+use super::encryption::{self, OpenError, Sealer, is_encrypted_stream, was_closed};
 use super::keyring::KeyringOp;
-use super::{JoinError, Shared};
+use super::{JoinError, Shared, Tags};
 use agent_env::{BoxStream, Env, Listener};
 
 /// Time limit of an exchange, on both sides.
@@ -77,11 +78,31 @@ pub(crate) async fn exchange(
     kind: FrameKind,
     request: &Exchange,
 ) -> Result<Exchange, JoinError> {
+    let stream = connect(env, addr, DEADLINE).await?;
+    let answer = exchange_on(stream, shared.sealer.as_deref(), addr, kind, request).await;
+    let own = &request.hello.identity;
+    if let Err(JoinError::Refused { reason, .. }) = &answer
+        && says_in_use(reason, own.id)
+    {
+        let conflict = Conflict::duplicate(own, Tags::new(), reason);
+        shared.conflicts.record(conflict);
+    }
+    answer
+}
+
+/// Sends one request on a new connection to `addr` and reads the answer.
+pub(crate) async fn exchange_on(
+    stream: BoxStream,
+    sealer: Option<&Sealer>,
+    addr: SocketAddr,
+    kind: FrameKind,
+    request: &Exchange,
+) -> Result<Exchange, JoinError> {
     let protocol = |e: StreamError| JoinError::Protocol {
         address: addr,
         reason: e.to_string(),
     };
-    let (kind, payload) = exchange_frames(env, shared, addr, kind, &request.encode()).await?;
+    let (kind, payload) = exchange_frames(stream, sealer, addr, kind, &request.encode()).await?;
     match kind {
         FrameKind::Accept => {
             Exchange::decode(&payload).map_err(|e| protocol(StreamError::Decode(e)))
@@ -106,7 +127,12 @@ pub(super) async fn change_keys(
         reason,
     };
     let request = postcard::to_stdvec(op).map_err(|e| protocol(e.to_string()))?;
-    let (kind, payload) = exchange_frames(env, shared, addr, FrameKind::Keyring, &request).await?;
+    let (stream, sealer) = (
+        connect(env, addr, DEADLINE).await?,
+        shared.sealer.as_deref(),
+    );
+    let (kind, payload) =
+        exchange_frames(stream, sealer, addr, FrameKind::Keyring, &request).await?;
     match kind {
         FrameKind::Keys => postcard::from_bytes(&payload).map_err(|e| protocol(e.to_string())),
         FrameKind::Refuse => Ok(Err(String::from_utf8_lossy(&payload).into_owned())),
@@ -114,32 +140,31 @@ pub(super) async fn change_keys(
     }
 }
 
+/// Connects to `address` within `limit`.
+pub(crate) async fn connect(
+    env: &Env,
+    address: SocketAddr,
+    limit: Duration,
+) -> Result<BoxStream, JoinError> {
+    let source = match timeout(limit, env.net.connect(address)).await {
+        Ok(Ok(stream)) => return Ok(stream),
+        Ok(Err(e)) => with_consul_text(e),
+        Err(_) => io::Error::new(io::ErrorKind::TimedOut, "i/o timeout"),
+    };
+    Err(JoinError::Connect { address, source })
+}
+
 /// Sends one frame and reads one.
 async fn exchange_frames(
-    env: &Env,
-    shared: &Shared,
+    mut stream: BoxStream,
+    sealer: Option<&Sealer>,
     addr: SocketAddr,
     kind: FrameKind,
     payload: &[u8],
 ) -> Result<(FrameKind, Vec<u8>), JoinError> {
-    let connect = |source| JoinError::Connect {
-        address: addr,
-        source,
-    };
-    let mut stream = match timeout(DEADLINE, env.net.connect(addr)).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(e)) => return Err(connect(with_consul_text(e))),
-        Err(_) => {
-            return Err(connect(io::Error::new(
-                io::ErrorKind::TimedOut,
-                "i/o timeout",
-            )));
-        }
-    };
     let exchange = async {
         let frame = encode_frame(kind, payload)?;
         // Keys are never sent unencrypted.
-        let sealer = shared.sealer.as_deref();
         let sealer =
             sealer.filter(|sealer| sealer.encrypts_outgoing() || kind == FrameKind::Keyring);
         match sealer {

@@ -8,7 +8,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
 
+mod clusters;
 mod compare;
+mod copies;
 mod join;
 mod leave;
 mod partition;

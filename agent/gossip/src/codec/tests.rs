@@ -76,6 +76,13 @@ fn exchanges() -> impl Strategy<Value = Exchange> {
             event_clock,
             events,
             digest,
+            summary: digest
+                .filter(|digest| digest.states % 2 == 0)
+                .map(|digest| Summary {
+                    voters: digest.states as u32,
+                    last_index: digest.events,
+                    age: Duration::from_secs(event_clock),
+                }),
         }
     })
 }
@@ -289,6 +296,7 @@ fn an_announced_count_does_not_allocate() {
         },
         entries: Vec::new(),
         event_clock: 7,
+        summary: None,
         events: Vec::new(),
         digest: None,
     };

@@ -7,8 +7,10 @@ use std::time::Duration;
 use foca::{Member, State};
 use uuid::Uuid;
 
-use super::super::codec::{Entry, Exchange, FrameKind, Hello, Item};
+use super::super::codec::{Digest, Entry, Exchange, FrameKind, Item};
+use super::super::conflicts::{Conflict, in_use};
 use super::super::events::{collision, is_active};
+use super::super::holder::{HAS_LEFT, OTHER_NODE};
 use super::super::identity::Identity;
 use super::super::record::Intent;
 use super::super::settings::ALL_DATACENTERS;
@@ -29,6 +31,21 @@ const FETCH_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Most new items of one exchange that are broadcast in datagrams. If there are more, as after a merge of two pools,
 /// none is broadcast, and they spread by exchanges.
 const NEW_ITEMS_MAX: usize = 16;
+
+/// Why a message is not merged.
+enum Refusal {
+    /// The sender's pool has another cluster.
+    Foreign(String),
+    /// Any other reason.
+    Other(String),
+}
+
+impl Refusal {
+    fn into_reason(self) -> String {
+        let (Self::Foreign(reason) | Self::Other(reason)) = self;
+        reason
+    }
+}
 
 impl Driver {
     pub(super) fn set_periodic_timers(&mut self) {
@@ -57,7 +74,8 @@ impl Driver {
     /// Creates a request of this kind.
     pub(super) fn request(&self, kind: FrameKind, to: Option<Uuid>) -> Exchange {
         match kind {
-            FrameKind::Join | FrameKind::Sync => self.full_state(to),
+            FrameKind::Join => self.introduction(to),
+            FrameKind::Sync => self.full_state(to),
             _ => self.own_state(to),
         }
     }
@@ -65,6 +83,19 @@ impl Driver {
     /// Message with this node's own entry.
     pub(super) fn own_state(&self, to: Option<Uuid>) -> Exchange {
         self.exchange_with(to, vec![self.own_entry()])
+    }
+
+    /// A join or its answer: the full state, and what this node knows about its cluster.
+    fn introduction(&self, to: Option<Uuid>) -> Exchange {
+        Exchange {
+            // No release compares it in a join.
+            digest: Some(Digest {
+                states: 0,
+                events: 0,
+            }),
+            summary: Some(self.summary()),
+            ..self.full_state(to)
+        }
     }
 
     /// Message with all members and user events.
@@ -87,27 +118,25 @@ impl Driver {
 
     /// Message with these entries.
     pub(super) fn exchange_with(&self, to: Option<Uuid>, entries: Vec<Entry>) -> Exchange {
-        let hello = Hello {
-            instance: self.instance,
-            identity: self.identity.clone(),
-            to,
-            datacenter: self.settings.pool.clone(),
-        };
         Exchange {
-            hello,
             entries,
             event_clock: self.metadata.lock().user.clock(),
-            events: Vec::new(),
-            digest: None,
+            ..Exchange::new(
+                self.instance,
+                self.identity.clone(),
+                to,
+                &self.settings.pool,
+            )
         }
     }
 
-    /// Everything known about all members.
+    /// Everything known about all members, apart from those of other clusters.
     pub(super) fn entries(&self) -> Vec<Entry> {
         let others = self
             .swim
             .iter_membership_state()
             .filter(|member| member.id().id != self.settings.id)
+            .filter(|member| !self.metadata.lock().is_foreign(member.id()))
             .map(|member| self.entry(member.clone()));
         std::iter::once(self.own_entry()).chain(others).collect()
     }
@@ -138,14 +167,12 @@ impl Driver {
 
     /// Checks whether a message may be merged. Returns the reason if not; `Ok(false)` if it comes from this node
     /// itself.
-    fn admit(&self, kind: FrameKind, theirs: &Exchange) -> Result<bool, String> {
+    fn admit(&mut self, kind: FrameKind, theirs: &Exchange) -> Result<bool, Refusal> {
         let own = &self.identity;
         let hello = &theirs.hello;
         if hello.to.is_some_and(|to| to != own.id) {
-            return Err(format!(
-                "this is another node than the expected one: '{}', node {}",
-                own.name, own.id
-            ));
+            let reason = format!("{OTHER_NODE}: '{}', node {}", own.name, own.id);
+            return Err(Refusal::Other(reason));
         }
         if hello.instance == self.instance {
             return Ok(false);
@@ -155,7 +182,7 @@ impl Driver {
                 ALL_DATACENTERS => "in the pool of all datacenters".to_owned(),
                 datacenter => format!("in datacenter '{datacenter}'"),
             };
-            return Err(format!(
+            return Err(Refusal::Other(format!(
                 "'{}' at {} is {}, '{}' at {} {}",
                 hello.identity.name,
                 hello.identity.addr,
@@ -163,14 +190,18 @@ impl Driver {
                 own.name,
                 own.addr,
                 describe(&self.settings.pool),
-            ));
+            )));
         }
         if hello.identity.id == own.id {
-            return Err(format!(
-                "node id {} of '{}' at {} is in use by '{}' at {}",
-                own.id, hello.identity.name, hello.identity.addr, own.name, own.addr
-            ));
+            let reason = in_use(&hello.identity, own);
+            // Without an entry it is another member's probe.
+            if let Some(copy) = theirs.sender_entry() {
+                let conflict = Conflict::duplicate(&hello.identity, copy.tags(), &reason);
+                self.shared.conflicts.record(conflict);
+            }
+            return Err(Refusal::Other(reason));
         }
+        self.check_cluster(kind, theirs).map_err(Refusal::Foreign)?;
         if kind == FrameKind::Join {
             let is_listed = |identity: &&Identity| {
                 self.view
@@ -178,8 +209,10 @@ impl Driver {
                     .is_some_and(|member| is_active(member.status))
             };
             let ours: Vec<_> = self.view.alive().filter(is_listed).collect();
-            if let Some(reason) = collision(&ours, &hello.identity, &theirs.entries) {
-                return Err(reason);
+            let tags = theirs.sender_entry().map(Entry::tags).unwrap_or_default();
+            let reason = collision(&ours, &hello.identity, &theirs.entries);
+            if let Some(reason) = reason.or_else(|| self.reserved_name(&hello.identity, &tags)) {
+                return Err(Refusal::Other(reason));
             }
         }
         Ok(true)
@@ -192,12 +225,18 @@ impl Driver {
         request: Exchange,
     ) -> Result<Exchange, String> {
         if self.phase == Phase::Left {
-            return Err("this node has left the pool".to_owned());
+            return Err(HAS_LEFT.to_owned());
         }
+        let to = Some(request.hello.identity.id);
         match self.admit(kind, &request) {
             Ok(true) => self.merge(kind, &request),
             Ok(false) => {}
-            Err(reason) => {
+            // A sender that has a summary finds out the same from the answer, and so can report it, too.
+            Err(Refusal::Foreign(_)) if request.summary.is_some() => {
+                return Ok(self.introduction(to));
+            }
+            Err(refusal) => {
+                let reason = refusal.into_reason();
                 if kind == FrameKind::Join {
                     tracing::warn!(target: "serf", "refused a join: {reason}");
                 } else {
@@ -211,10 +250,9 @@ impl Driver {
         if self.refute() || self.swim.identity() != &self.identity {
             self.adopt_identity();
         }
-        let to = Some(request.hello.identity.id);
         Ok(match (kind, request.digest) {
             (FrameKind::Sync, Some(digest)) => self.differing_state(to, digest),
-            (FrameKind::Join | FrameKind::Sync, _) => self.full_state(to),
+            (FrameKind::Join | FrameKind::Sync, _) => self.request(kind, to),
             (FrameKind::Fetch, _) => self.own_state(to),
             _ => self.exchange_with(to, Vec::new()),
         })
@@ -222,8 +260,16 @@ impl Driver {
 
     /// Merges the response to a join.
     pub(super) fn joined(&mut self, answer: Exchange) -> Result<(), String> {
-        if !self.admit(FrameKind::Join, &answer)? {
-            return Ok(());
+        self.follow_restore(&answer);
+        match self.admit(FrameKind::Join, &answer) {
+            Ok(true) => {}
+            Ok(false) => return Ok(()),
+            Err(refusal) => {
+                if matches!(refusal, Refusal::Foreign(_)) {
+                    self.shun(&answer);
+                }
+                return Err(refusal.into_reason());
+            }
         }
         self.metadata.lock().user.ignore_before(answer.event_clock);
         self.merge(FrameKind::Join, &answer);
@@ -234,14 +280,18 @@ impl Driver {
     }
 
     /// Merges the state of another member, as far as it is newer.
-    fn merge(&mut self, kind: FrameKind, theirs: &Exchange) {
+    pub(super) fn merge(&mut self, kind: FrameKind, theirs: &Exchange) {
+        self.adopt_cluster_of(theirs);
+        let entries = theirs.entries.iter();
+        let entries = entries.filter(|entry| self.metadata.lock().hold_move(entry).is_none());
+        let entries: Vec<&Entry> = entries.collect();
         let sender = &theirs.hello.identity;
         // A node that knew no other member learns the whole pool here. Broadcasting that would cause a flood.
         let was_alone = self.swim.num_members() == 0;
         let mut new_items: Vec<Item> = Vec::new();
         {
             let mut metadata = self.metadata.lock();
-            for entry in &theirs.entries {
+            for entry in &entries {
                 let who = entry.member.id();
                 if who.id == self.settings.id
                     && *who != self.identity
@@ -272,8 +322,7 @@ impl Driver {
             })
             .cloned()
             .collect();
-        let updates = theirs
-            .entries
+        let updates = entries
             .iter()
             .map(|entry| &entry.member)
             .filter(|member| {
@@ -285,7 +334,7 @@ impl Driver {
         let applied = (self.swim).apply_many(updates, !was_alone, &mut self.outbox);
         log_failure("merge", applied);
         self.apply_notifications();
-        self.merge_dead_members(&theirs.entries);
+        self.merge_dead_members(&entries);
         self.revive(&theirs.entries);
         let anything_new = !new_items.is_empty() || self.swim.updates_backlog() > 0;
         if new_items.len() <= NEW_ITEMS_MAX && !was_alone {
@@ -299,7 +348,7 @@ impl Driver {
     }
 
     /// Adds members that are dead already, for which foca sends no notification.
-    fn merge_dead_members(&mut self, entries: &[Entry]) {
+    fn merge_dead_members(&mut self, entries: &[&Entry]) {
         let now = self.now();
         for entry in entries {
             let who = entry.member.id();
@@ -352,11 +401,17 @@ impl Driver {
             return;
         }
         let (failure, digest) = match result {
+            Ok(answer) if matches!(purpose, ExchangePurpose::Confront) => {
+                // The conflict is recorded, and nothing else is wanted.
+                let _ = self.check_cluster(FrameKind::Join, &answer);
+                return;
+            }
             Ok(answer) => {
                 match self.admit(FrameKind::Sync, &answer) {
                     Ok(true) => self.merge(FrameKind::Sync, &answer),
                     Ok(false) => {}
-                    Err(reason) => {
+                    Err(refusal) => {
+                        let reason = refusal.into_reason();
                         tracing::debug!(target: "serf", "refused the answer to an exchange: {reason}");
                     }
                 }
@@ -368,7 +423,7 @@ impl Driver {
             }
         };
         match purpose {
-            ExchangePurpose::Routine => {}
+            ExchangePurpose::Routine | ExchangePurpose::Confront => {}
             ExchangePurpose::Compare { with } if failure.is_none() => self.compared(&with, digest),
             ExchangePurpose::Compare { .. } => {}
             ExchangePurpose::Fetch { id, attempt } => self.fetched(id, attempt),

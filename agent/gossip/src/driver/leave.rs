@@ -7,6 +7,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use super::super::affiliation::cluster_of;
 use super::super::codec::{FrameKind, Item};
 use super::super::events::is_active;
 use super::super::identity::Identity;
@@ -165,6 +166,8 @@ impl Driver {
         let mut snapshot = Snapshot::new();
         snapshot.generation = self.identity.generation;
         snapshot.left = self.phase >= Phase::Departing;
+        snapshot.address = Some(self.identity.addr);
+        snapshot.cluster = cluster_of(&self.own_tags()).filter(|_| !snapshot.left);
         snapshot.members = self.known_members.clone();
         snapshot
     }

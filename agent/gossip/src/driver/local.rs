@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::super::Tags;
+use super::super::affiliation::{MEMBER_OF, cluster_of};
 use super::super::codec::{ITEM_MAX, Item};
 use super::super::identity::Identity;
 use super::super::record::{Intent, Record};
@@ -72,9 +73,19 @@ impl Driver {
         self.set_timer(Duration::ZERO, Due::Sync);
     }
 
-    pub(super) fn set_tags(&mut self, tags: Tags) {
-        if tags == self.own_tags() {
+    pub(super) fn set_tags(&mut self, mut tags: Tags) {
+        let before = self.own_tags();
+        let cluster = cluster_of(&before);
+        if let Some(cluster) = cluster.filter(|_| cluster_of(&tags).is_none()) {
+            tags.insert(MEMBER_OF, cluster.to_string());
+        }
+        if tags == before {
             return;
+        }
+        if cluster_of(&tags) != cluster {
+            // Other members may be foreign now.
+            let known = self.swim.iter_membership_state();
+            self.touched.extend(known.map(|member| member.id().id));
         }
         self.write_own_record(tags);
         self.gossip();

@@ -215,16 +215,3 @@ fn names_collide_only_if_both_members_are_alive_at_different_addresses() {
     };
     assert_eq!(collision(&ours, &replacement, &[]), None);
 }
-
-#[test]
-fn node_id_in_use_under_another_name_and_address_collides() {
-    let b = identity(2, "B", 1);
-    let renamed = identity(2, "X", 5);
-    assert_eq!(collision(&[&b], &renamed, &[]), None, "restarted");
-    let renamed = Identity {
-        addr: "127.0.0.77:8301".parse().unwrap(),
-        ..renamed
-    };
-    assert!(collision(&[&b], &renamed, &[]).is_some());
-    assert_eq!(collision(&[&b], &identity(2, "B", 5), &[]), None);
-}

@@ -23,6 +23,7 @@ async fn request_state(peer: &Peer, digest: Option<Digest>) -> Exchange {
         },
         entries: Vec::new(),
         event_clock: 0,
+        summary: None,
         events: Vec::new(),
         digest,
     };

@@ -1,0 +1,290 @@
+//! Which cluster a member belongs to, and whether two pools may merge (safety rule 10). Pure.
+//!
+//! A datacenter has one cluster. Two pools that name different clusters for one datacenter stay apart.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::Tags;
+use super::identity::Identity;
+
+/// Tag of a server with Raft data: the id of its cluster.
+pub const CLUSTER: &str = "cluster";
+
+/// Tag of all other members that belong to a cluster: clients, new servers, and servers in the WAN pool.
+pub const MEMBER_OF: &str = "member_of";
+
+/// Tag of a server whose cluster has restored a snapshot of another one: the id of that one.
+pub const RESTORED_FROM: &str = "restored_from";
+
+/// The cluster that a member with these tags belongs to.
+pub fn cluster_of(tags: &Tags) -> Option<Uuid> {
+    tags.get(CLUSTER).or(tags.get(MEMBER_OF))?.parse().ok()
+}
+
+/// Whether these are the tags of a server.
+pub(crate) fn is_server(tags: &Tags) -> bool {
+    tags.get("role") == Some("consul")
+}
+
+/// Whether two members are in one datacenter, and in different clusters.
+pub(crate) fn are_foreign(a: &Tags, b: &Tags) -> bool {
+    let clusters = cluster_of(a).zip(cluster_of(b));
+    clusters.is_some_and(|(a, b)| a != b) && a.get("dc") == b.get("dc")
+}
+
+/// What a server knows about the size of its cluster. It tells people which of two clusters is the stray one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// Number of voters; 0 if nothing is known.
+    pub voters: u32,
+    /// Last index of the log.
+    pub last_index: u64,
+    /// Time since the cluster was formed, in whole seconds; zero if it is not known.
+    pub age: Duration,
+}
+
+/// A member and its tags.
+pub(crate) type Tagged<'a> = (&'a Identity, &'a Tags);
+
+/// One side of an exchange.
+pub(crate) struct Pool<'a> {
+    /// The member that speaks for it.
+    pub(crate) speaker: Tagged<'a>,
+    /// Its living servers.
+    pub(crate) servers: Vec<Tagged<'a>>,
+    /// What the speaker knows about its own cluster.
+    pub(crate) summary: Summary,
+}
+
+/// One of two clusters with the same datacenter.
+pub(crate) struct Side<'a> {
+    /// A member of it.
+    pub(crate) member: Tagged<'a>,
+    cluster: Uuid,
+    /// Number of its servers that are alive.
+    pub(crate) servers: usize,
+    summary: Option<Summary>,
+}
+
+/// Two clusters with the same datacenter. Its text says what they are, and what to do.
+pub(crate) struct Clash<'a> {
+    pub(crate) ours: Side<'a>,
+    pub(crate) theirs: Side<'a>,
+}
+
+impl<'a> Pool<'a> {
+    /// The two clusters that keep this pool and `theirs` apart, if any.
+    pub(crate) fn clash_with(&self, theirs: &Self) -> Option<Clash<'a>> {
+        let mut other = theirs.clusters();
+        self.clusters().into_iter().find_map(|(datacenter, own)| {
+            let other = other.remove(&datacenter)?;
+            // Pools of earlier releases may have several clusters.
+            if own.keys().any(|cluster| other.contains_key(cluster)) {
+                return None;
+            }
+            Some(Clash {
+                ours: self.side(own.into_iter().next()?),
+                theirs: theirs.side(other.into_iter().next()?),
+            })
+        })
+    }
+
+    /// The cluster that a newcomer to this pool belongs to: one with a living server, and the speaker's if it has one.
+    pub(crate) fn cluster(&self) -> Option<Uuid> {
+        let mut served = self
+            .servers
+            .iter()
+            .filter_map(|(_, tags)| tags.get(CLUSTER)?.parse::<Uuid>().ok());
+        match cluster_of(self.speaker.1) {
+            Some(own) => served.find(|cluster| *cluster == own),
+            None => served.next(),
+        }
+    }
+
+    /// The clusters of each datacenter, each with one member. The speaker's own cluster is the only one in its datacenter.
+    fn clusters(&self) -> BTreeMap<Option<&'a str>, BTreeMap<Uuid, Tagged<'a>>> {
+        let mut found: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for &(who, tags) in &self.servers {
+            if let Some(cluster) = cluster_of(tags) {
+                let clusters = found.entry(tags.get("dc")).or_default();
+                clusters.insert(cluster, (who, tags));
+            }
+        }
+        let tags = self.speaker.1;
+        if let Some(cluster) = cluster_of(tags) {
+            found.insert(tags.get("dc"), BTreeMap::from([(cluster, self.speaker)]));
+        }
+        found
+    }
+
+    fn side(&self, (cluster, member): (Uuid, Tagged<'a>)) -> Side<'a> {
+        let servers = self.servers.iter();
+        let is_known = member.0 == self.speaker.0 && self.summary.voters > 0;
+        Side {
+            member,
+            cluster,
+            servers: servers
+                .filter(|(_, tags)| cluster_of(tags) == Some(cluster))
+                .count(),
+            summary: is_known.then_some(self.summary),
+        }
+    }
+}
+
+impl Side<'_> {
+    fn size(&self) -> usize {
+        self.summary
+            .map_or(self.servers, |summary| summary.voters as usize)
+    }
+
+    /// Whether this side is the smaller one, and larger by no measure.
+    fn is_smaller_than(&self, other: &Self) -> bool {
+        match self.summary.zip(other.summary) {
+            Some((own, theirs)) => {
+                own.voters <= theirs.voters && own.last_index < theirs.last_index
+            }
+            None => self.size() < other.size(),
+        }
+    }
+}
+
+impl fmt::Display for Side<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (who, cluster) = (self.member.0, self.cluster);
+        write!(
+            f,
+            "'{}' at {} belongs to cluster {cluster}",
+            who.name, who.addr
+        )?;
+        let Some(summary) = self.summary else {
+            return write!(f, " (servers alive: {})", self.servers);
+        };
+        write!(
+            f,
+            " (voters: {}, log index: {}",
+            summary.voters, summary.last_index
+        )?;
+        match summary.age.as_secs() {
+            0 => f.write_str(")"),
+            seconds @ ..120 => write!(f, ", age: {seconds} s)"),
+            seconds @ ..7200 => write!(f, ", age: {} min)", seconds / 60),
+            seconds @ ..172_800 => write!(f, ", age: {} h)", seconds / 3600),
+            seconds => write!(f, ", age: {} days)", seconds / 86_400),
+        }
+    }
+}
+
+impl Clash<'_> {
+    /// What the two clusters are.
+    pub(crate) fn what(&self) -> String {
+        format!(
+            "Two clusters never merge: {}, and {}.",
+            self.theirs, self.ours
+        )
+    }
+
+    /// What to do. Never advises to give up the larger side.
+    pub(crate) fn remedy(&self) -> String {
+        let pairs = [(&self.theirs, &self.ours), (&self.ours, &self.theirs)];
+        let is_orphan = |side: &Side<'_>| side.servers == 0 && !is_server(side.member.1);
+        if let Some((orphan, _)) = pairs.iter().find(|(side, _)| is_orphan(side)) {
+            return format!(
+                "Start the servers of '{0}' again; or, to move it to the other cluster, run `agent leave` on '{0}' and start it again.",
+                orphan.member.0.name
+            );
+        }
+        let stray = pairs.iter().find(|(a, b)| a.is_smaller_than(b));
+        let choice = stray.map_or_else(
+            || "decide which one to give up".to_owned(),
+            |(stray, _)| {
+                format!(
+                    "that of '{}' is probably the stray one",
+                    stray.member.0.name
+                )
+            },
+        );
+        format!(
+            "If both are meant to exist, correct the join address. Otherwise {choice}: stop its servers, move their data directories aside, start them without `-bootstrap`, and join again."
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(name: &str, tags: &[(&str, &str)], cluster: u128) -> (Identity, Tags) {
+        let identity = Identity {
+            id: Uuid::from_u128(cluster),
+            name: name.into(),
+            addr: ([127, 0, 0, 1], 8301).into(),
+            generation: 1,
+        };
+        let mut tags: Tags = tags.iter().copied().collect();
+        tags.insert(MEMBER_OF, Uuid::from_u128(cluster).to_string());
+        (identity, tags)
+    }
+
+    fn server(name: &str, datacenter: &str, cluster: u128) -> (Identity, Tags) {
+        member(name, &[("role", "consul"), ("dc", datacenter)], cluster)
+    }
+
+    /// A pool for which the first member speaks.
+    fn pool<'a>(members: &[&'a (Identity, Tags)], voters: u32, last_index: u64) -> Pool<'a> {
+        let all = members.iter().map(|(who, tags)| (who, tags));
+        Pool {
+            speaker: (&members[0].0, &members[0].1),
+            servers: all.filter(|(_, tags)| is_server(tags)).collect(),
+            summary: Summary {
+                voters,
+                last_index,
+                age: Duration::from_secs(last_index),
+            },
+        }
+    }
+
+    #[test]
+    fn the_stray_cluster_is_named_on_both_sides_and_never_the_larger_one() {
+        let (real, stray) = (server("real", "dc1", 1), server("stray", "dc1", 2));
+        let (large, small) = (pool(&[&real], 3, 900_000), pool(&[&stray], 1, 7));
+        for clash in [large.clash_with(&small), small.clash_with(&large)] {
+            let (what, remedy) = clash.map(|c| (c.what(), c.remedy())).unwrap();
+            assert!(
+                what.contains("(voters: 3, log index: 900000, age: 10 days)"),
+                "{what}"
+            );
+            assert!(
+                what.contains("(voters: 1, log index: 7, age: 7 s)"),
+                "{what}"
+            );
+            assert!(remedy.contains("that of 'stray' is probably"), "{remedy}");
+        }
+        let (old, new) = (pool(&[&real], 1, 900_000), pool(&[&stray], 3, 7));
+        let remedy = old.clash_with(&new).unwrap().remedy();
+        assert!(remedy.contains("decide which one"), "{remedy}");
+    }
+
+    #[test]
+    fn a_client_without_servers_is_told_how_to_move() {
+        let (client, new) = (member("web", &[("dc", "dc1")], 1), server("s", "dc1", 2));
+        let clash = pool(&[&client], 0, 0).clash_with(&pool(&[&new], 1, 7));
+        assert!(clash.unwrap().remedy().contains("`agent leave` on 'web'"));
+    }
+
+    #[test]
+    fn wan_pools_merge_unless_one_datacenter_would_have_two_clusters() {
+        let (one, two) = (server("a", "dc1", 1), server("b", "dc2", 2));
+        let (three, other_two) = (server("c", "dc3", 3), server("d", "dc2", 4));
+        let ours = pool(&[&one, &two], 1, 1);
+        assert!(ours.clash_with(&pool(&[&three, &two], 1, 1)).is_none());
+        let clash = ours.clash_with(&pool(&[&three, &other_two], 1, 1)).unwrap();
+        assert_eq!(
+            (clash.ours.member.0, clash.theirs.member.0),
+            (&two.0, &other_two.0)
+        );
+    }
+}

@@ -1,0 +1,100 @@
+//! Contacts that were refused a short time ago: copies of members, and agents of other clusters.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::Tags;
+use super::identity::Identity;
+use agent_types::alarm::{Alarm, AlarmKind};
+
+/// How long a conflict is reported after it was last seen: two attempts of `retry_join`, and a little more.
+const RETENTION: Duration = Duration::from_secs(65);
+
+/// Most conflicts that are kept. More would tell nobody anything new.
+const CONFLICTS_MAX: usize = 32;
+
+/// What to do about two processes with one node id.
+pub(crate) const DUPLICATE_REMEDY: &str = "One of the two runs on a copy of the other's data directory: stop the copy. To make a cluster of its own from it, run `agent clone DATA_DIR`; to make a new node, start it with an empty data directory.";
+
+/// End of a refusal for which the holder was asked. Earlier releases refuse by their member list, which may be outdated.
+const VERIFIED: &str = ", which is running";
+
+/// A contact that was refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Conflict {
+    /// What it is, and what to do.
+    pub alarm: Alarm,
+    /// Node id of the member that was refused.
+    pub id: Uuid,
+    /// Its gossip address.
+    pub addr: SocketAddr,
+    /// Its tags, as far as they are known.
+    pub tags: Tags,
+}
+
+impl Conflict {
+    /// A second process with the node id of a living member; `reason` is from [`in_use`].
+    pub(crate) fn duplicate(refused: &Identity, tags: Tags, reason: &str) -> Self {
+        let alarm = Alarm {
+            kind: AlarmKind::DuplicateIdentity,
+            node: refused.name.to_string(),
+            what: format!("Two processes have one identity: {reason}."),
+            remedy: DUPLICATE_REMEDY.to_owned(),
+        };
+        Self {
+            alarm,
+            id: refused.id,
+            addr: refused.addr,
+            tags,
+        }
+    }
+}
+
+/// Why `newcomer` is refused.
+pub(crate) fn in_use(newcomer: &Identity, holder: &Identity) -> String {
+    format!(
+        "node id {} of '{}' at {} is in use by '{}' at {}{VERIFIED}",
+        newcomer.id, newcomer.name, newcomer.addr, holder.name, holder.addr
+    )
+}
+
+/// Whether a refusal says that `id` is in use by another process.
+pub(crate) fn says_in_use(reason: &str, id: Uuid) -> bool {
+    reason.starts_with(&format!("node id {id} of ")) && reason.ends_with(VERIFIED)
+}
+
+/// The recent conflicts.
+#[derive(Default)]
+pub(crate) struct Conflicts(Mutex<BTreeMap<(AlarmKind, Uuid), (Conflict, Instant)>>);
+
+impl Conflicts {
+    /// Records a conflict, in the place of an earlier one with the same member.
+    pub(crate) fn record(&self, conflict: Conflict) {
+        let (key, mut all) = ((conflict.alarm.kind, conflict.id), self.recent());
+        if all.len() < CONFLICTS_MAX || all.contains_key(&key) {
+            all.insert(key, (conflict, Instant::now()));
+        }
+    }
+
+    /// Ends the conflict with a member that has come to belong to this cluster.
+    pub(crate) fn end_foreign(&self, id: Uuid) {
+        self.recent().remove(&(AlarmKind::ForeignCluster, id));
+    }
+
+    /// All recent conflicts.
+    pub(crate) fn list(&self) -> Vec<Conflict> {
+        let all = self.recent();
+        all.values().map(|(conflict, _)| conflict.clone()).collect()
+    }
+
+    fn recent(&self) -> MutexGuard<'_, BTreeMap<(AlarmKind, Uuid), (Conflict, Instant)>> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, (_, seen)| seen.elapsed() < RETENTION);
+        all
+    }
+}

@@ -1,0 +1,214 @@
+//! The driver's part of safety rule 10: this node belongs to one cluster, and has no contact with members of another.
+
+use foca::State;
+use uuid::Uuid;
+
+use super::super::affiliation::{
+    CLUSTER, Clash, MEMBER_OF, Pool, RESTORED_FROM, Summary, are_foreign, cluster_of, is_server,
+};
+use super::super::codec::{Entry, Exchange, FrameKind, Item};
+use super::super::conflicts::Conflict;
+use super::super::events::is_active;
+use super::super::identity::Identity;
+use super::super::settings::ALL_DATACENTERS;
+use super::super::swim::Due;
+use super::super::{Event, Status, Tags};
+use super::{Driver, ExchangePurpose};
+use agent_types::alarm::{Alarm, AlarmKind};
+
+impl Driver {
+    /// Checks that the pool of the sender of `theirs` has no other cluster in the place of one of this pool.
+    ///
+    /// # Errors
+    /// It has. The conflict has been recorded.
+    pub(super) fn check_cluster(
+        &mut self,
+        kind: FrameKind,
+        theirs: &Exchange,
+    ) -> Result<(), String> {
+        let Some(record) = theirs
+            .sender_entry()
+            .and_then(|entry| entry.record.as_ref())
+        else {
+            return Ok(());
+        };
+        let sender = &theirs.hello.identity;
+        let is_foreign = are_foreign(&self.own_tags(), &record.tags);
+        if kind != FrameKind::Join && !is_foreign {
+            return Ok(());
+        }
+        let conflict = self.clash(theirs, |clash| {
+            let (who, tags) = clash.theirs.member;
+            let alarm = Alarm {
+                kind: AlarmKind::ForeignCluster,
+                node: who.name.to_string(),
+                what: clash.what(),
+                remedy: clash.remedy(),
+            };
+            Conflict {
+                alarm,
+                id: who.id,
+                addr: who.addr,
+                tags: tags.clone(),
+            }
+        });
+        let Some(conflict) = conflict else {
+            return Ok(());
+        };
+        // It was let in while it belonged to no cluster. All members must learn that it is gone.
+        if is_foreign
+            && self.view.swim_state(sender.id).is_some()
+            && self.metadata.lock().learn_record(sender.id, record.clone())
+        {
+            self.broadcast(Item::Record(sender.id, record.clone()));
+        }
+        let reason = conflict.alarm.to_string();
+        // Only a join has all that is needed to describe the two clusters.
+        if kind == FrameKind::Join {
+            self.shared.conflicts.record(conflict);
+        }
+        Err(reason)
+    }
+
+    /// Keeps away the pool that has answered a join. It may have let this node in, if that belonged to no cluster when
+    /// it asked.
+    pub(super) fn shun(&mut self, theirs: &Exchange) {
+        let own = self.own_tags();
+        for entry in &theirs.entries {
+            if let Some(record) = &entry.record
+                && are_foreign(&own, &record.tags)
+            {
+                let id = entry.member.id().id;
+                self.metadata.lock().learn_record(id, record.clone());
+            }
+        }
+        let sender = &theirs.hello.identity;
+        self.start_exchange(sender, FrameKind::Push, ExchangePurpose::Routine);
+    }
+
+    /// Moves a client to the cluster that has answered its join, if that has restored a snapshot of the client's own
+    /// cluster, and no server of that one is alive.
+    pub(super) fn follow_restore(&mut self, theirs: &Exchange) {
+        let (tags, pool) = (self.own_tags(), pool_of(theirs));
+        let (Some(own), Some(pool)) = (cluster_of(&tags), pool) else {
+            return;
+        };
+        let succeeds = |tags: &Tags| tags.get(RESTORED_FROM) == Some(&own.to_string());
+        let is_orphan = self.clash(theirs, |clash| clash.ours.servers == 0) == Some(true);
+        if is_orphan
+            && !is_server(&tags)
+            && pool.servers.iter().any(|(_, tags)| succeeds(tags))
+            && let Some(successor) = pool.cluster()
+        {
+            tracing::warn!(target: "serf", "no server of cluster {own} is left: moving to cluster {successor}, which has restored a snapshot of it");
+            self.belong_to(successor);
+            // The other side has not let this node in yet.
+            self.set_timer(std::time::Duration::ZERO, Due::Sync);
+        }
+    }
+
+    /// Makes a node without a cluster a member of the one that it is about to merge with.
+    pub(super) fn adopt_cluster_of(&mut self, theirs: &Exchange) {
+        if self.needs_cluster()
+            && let Some(cluster) = pool_of(theirs).and_then(|pool| pool.cluster())
+        {
+            self.belong_to(cluster);
+        }
+    }
+
+    /// Follows changes of the member list: a cluster may have been formed, and a foreign member may have come over.
+    pub(super) fn follow_clusters(&mut self, events: &[Event]) {
+        for member in events.iter().filter_map(|event| match event {
+            Event::Joined(member) | Event::Updated(member) => Some(member),
+            _ => None,
+        }) {
+            self.shared.conflicts.end_foreign(member.id);
+            if is_active(member.status)
+                && let Some(cluster) = member.tags.get(CLUSTER).and_then(|id| id.parse().ok())
+                && self.needs_cluster()
+            {
+                self.belong_to(cluster);
+            }
+        }
+    }
+
+    /// Asks a living member that has turned out to be of another cluster to join. Both refuse, and so both report it.
+    pub(super) fn confront(&mut self, id: Uuid) {
+        let is_server = |id| {
+            let metadata = self.metadata.lock();
+            metadata
+                .record(id)
+                .is_some_and(|record| is_server(&record.tags))
+        };
+        if let Some((who, true)) = self.view.swim_state(id)
+            && is_server(id)
+            && is_server(self.settings.id)
+            && self.metadata.lock().is_foreign(who)
+        {
+            let who = who.clone();
+            self.start_exchange(&who, FrameKind::Join, ExchangePurpose::Confront);
+        }
+    }
+
+    /// Why a client may not have the name of `newcomer`: a server that is down would be refused when it returns.
+    pub(super) fn reserved_name(&self, newcomer: &Identity, tags: &Tags) -> Option<String> {
+        let server = self.view.by_name(&newcomer.name)?;
+        let is_reserved = server.id != newcomer.id
+            && server.tags.contains_key(CLUSTER)
+            && (server.status == Status::Failed || server.addr == newcomer.addr)
+            && server.status != Status::Left;
+        (is_reserved && !is_server(tags)).then(|| {
+            format!(
+                "name '{0}' is reserved for the server {1} at {2}, which is down: choose another name, or run `agent force-leave {0}` if that server is gone for good",
+                server.name, server.id, server.addr
+            )
+        })
+    }
+
+    /// What this node knows about the size of its cluster.
+    pub(super) fn summary(&self) -> Summary {
+        let summarize = self.shared.summarize.get();
+        summarize.map_or_else(Summary::default, |summarize| summarize())
+    }
+
+    fn needs_cluster(&self) -> bool {
+        self.settings.pool != ALL_DATACENTERS && cluster_of(&self.own_tags()).is_none()
+    }
+
+    fn belong_to(&mut self, cluster: Uuid) {
+        let mut tags = self.own_tags();
+        tags.insert(MEMBER_OF, cluster.to_string());
+        self.set_tags(tags);
+    }
+
+    /// Calls `describe` with the two clusters that keep this pool and that of `theirs` apart, if there are such.
+    fn clash<T>(&self, theirs: &Exchange, describe: impl FnOnce(Clash<'_>) -> T) -> Option<T> {
+        let listed = |who: &Identity| self.view.member(who.id).filter(|m| is_active(m.status));
+        let alive = self.view.alive();
+        let alive = alive.filter_map(|who| Some((who, &listed(who)?.tags)));
+        let tags = self.own_tags();
+        let ours = Pool {
+            speaker: (&self.identity, &tags),
+            servers: alive.filter(|(_, tags)| is_server(tags)).collect(),
+            summary: self.summary(),
+        };
+        ours.clash_with(&pool_of(theirs)?).map(describe)
+    }
+}
+
+/// The pool of the sender of an exchange; `None` if it has not sent its own entry.
+fn pool_of(theirs: &Exchange) -> Option<Pool<'_>> {
+    fn tagged(entry: &Entry) -> Option<(&Identity, &Tags)> {
+        Some((entry.member.id(), &entry.record.as_ref()?.tags))
+    }
+    let entries = theirs.entries.iter();
+    let alive = entries.filter(|entry| entry.member.state() != State::Down && !entry.has_left());
+    Some(Pool {
+        speaker: tagged(theirs.sender_entry()?)?,
+        servers: alive
+            .filter_map(tagged)
+            .filter(|(_, tags)| is_server(tags))
+            .collect(),
+        summary: theirs.summary.unwrap_or_default(),
+    })
+}

@@ -1,0 +1,184 @@
+//! A living member moves to a new address only after the old one has failed a probe (safety rule 8). A higher generation
+//! is not enough, because a copy of its data directory has one, too.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use foca::State;
+use futures::future::join_all;
+use tokio::time::sleep;
+
+use super::super::codec::{Entry, Exchange, FrameKind};
+use super::super::conflicts::{Conflict, in_use};
+use super::super::holder::{CONNECT_TIME_MIN, Presence, Prober};
+use super::super::identity::Identity;
+use super::{Command, Driver, Phase};
+
+/// Most members of a joining pool that are probed before the answer. One copy is enough to refuse it.
+const JOIN_PROBES_MAX: usize = 4;
+
+/// Most moves that are being probed. Others are noticed when their old address fails in SWIM.
+const HELD_MAX: usize = 256;
+
+/// Longest time for a connection to an old address, so that a probe fits into an exchange.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// A claim to the node id of a living member, from another address.
+pub(crate) struct Move {
+    holder: Identity,
+    claim: Entry,
+    outcome: Outcome,
+}
+
+/// What the probes of a move have shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    /// The old address is free.
+    Moved,
+    /// The old address accepts connections and does not answer, or was not asked yet.
+    Undecided,
+    /// The member is still at the old address, and nobody is at the new one.
+    Outdated,
+    /// Both processes run.
+    Duplicate,
+}
+
+impl Driver {
+    /// The moves that must be probed before `theirs` is merged: the sender's, and in a join those of its pool.
+    pub(super) fn moves_in(&self, kind: FrameKind, theirs: &Exchange) -> Vec<Move> {
+        let sender = &theirs.hello.identity;
+        // A probe names the receiver as its sender. It must be answered at once.
+        if sender.id == self.settings.id {
+            return Vec::new();
+        }
+        let is_checked = |entry: &&Entry| match kind {
+            FrameKind::Join => entry.member.state() != State::Down,
+            _ => entry.member.id() == sender,
+        };
+        // The sender's entry is the first.
+        let entries = theirs.entries.iter().filter(is_checked);
+        let moves = entries.filter_map(|entry| self.move_of(entry));
+        moves.take(JOIN_PROBES_MAX).collect()
+    }
+
+    fn move_of(&self, claim: &Entry) -> Option<Move> {
+        let holder = self.metadata.lock().holder(claim.member.id())?.clone();
+        Some(Move {
+            holder,
+            claim: claim.clone(),
+            outcome: Outcome::Undecided,
+        })
+    }
+
+    /// Probes `moves`, and then goes on with `waiting`, the command that brought them.
+    pub(super) fn probe_moves(&mut self, mut moves: Vec<Move>, waiting: Option<Command>) {
+        let (env, settings) = (self.env.clone(), Arc::clone(&self.settings));
+        let (sealer, requests) = (self.shared.sealer.clone(), self.requests_in.clone());
+        self.tasks.spawn(async move {
+            let prober = &Prober {
+                env: &env,
+                sealer: sealer.as_deref(),
+                pool: &settings.pool,
+                connect_time: (settings.probe_timeout).clamp(CONNECT_TIME_MIN, CONNECT_TIME_MAX),
+            };
+            join_all(moves.iter_mut().map(|one| one.probe(prober))).await;
+            // A copy sends many datagrams. They are not probed while this one is held.
+            if waiting.is_none() && moves.iter().all(|one| one.outcome != Outcome::Moved) {
+                sleep(settings.probe_interval).await;
+            }
+            let waiting = waiting.map(Box::new);
+            let _ = requests.send(Command::Probed { moves, waiting }).await;
+        });
+    }
+
+    /// Holds back the updates that would move a living member, and probes their old addresses.
+    pub(super) fn hold_moves(&mut self) {
+        let claims = self.metadata.lock().take_claimed_moves();
+        for claim in claims {
+            let id = claim.member.id().id;
+            if let Some(held) = self.held.get_mut(&id) {
+                if held.member.id().generation < claim.member.id().generation {
+                    *held = claim;
+                }
+            } else if self.held.len() < HELD_MAX
+                && let Some(one) = self.move_of(&claim)
+            {
+                self.held.insert(id, claim);
+                self.probe_moves(vec![one], None);
+            }
+        }
+    }
+
+    /// Handles the end of [`Self::probe_moves`].
+    pub(super) fn probed(&mut self, moves: Vec<Move>, waiting: Option<Command>) {
+        let (mut released, mut refusal) = (Vec::new(), None);
+        for one in &moves {
+            let (holder, claimant) = (&one.holder, one.claim.member.id());
+            match one.outcome {
+                Outcome::Moved => released.push(holder.clone()),
+                Outcome::Duplicate => {
+                    let reason = in_use(claimant, holder);
+                    let conflict = Conflict::duplicate(claimant, one.claim.tags(), &reason);
+                    self.shared.conflicts.record(conflict);
+                    refusal = Some(reason);
+                }
+                Outcome::Undecided | Outcome::Outdated => {}
+            }
+        }
+        self.metadata.lock().set_released(released);
+        match waiting {
+            Some(command) => self.resume(command, &moves, refusal),
+            None => moves.iter().for_each(|one| self.end_hold(one)),
+        }
+        self.refresh();
+        self.metadata.lock().set_released(Vec::new());
+    }
+
+    /// Answers or merges an exchange whose moves have been probed.
+    fn resume(&mut self, command: Command, moves: &[Move], refusal: Option<String>) {
+        // The sender has spoken, so it runs, even if nobody answers at its address.
+        let refusal = |theirs: &Exchange| {
+            let sender = &theirs.hello.identity;
+            let own = moves.iter().find(|one| one.claim.member.id() == sender);
+            let own = own.filter(|one| one.outcome == Outcome::Outdated);
+            refusal.or(own.map(|one| in_use(sender, &one.holder)))
+        };
+        match command {
+            Command::Answer {
+                kind,
+                request,
+                reply,
+            } => {
+                let answer = refusal(&request).map_or_else(|| self.answer(kind, request), Err);
+                let _ = reply.send(answer);
+            }
+            Command::Joined { answer, reply } => {
+                let _ = reply.send(refusal(&answer).map_or_else(|| self.joined(answer), Err));
+            }
+            _ => {}
+        }
+    }
+
+    fn end_hold(&mut self, one: &Move) {
+        let claim = self.held.remove(&one.holder.id);
+        // An undecided one is held again, until its old address answers or fails in SWIM.
+        let is_open = matches!(one.outcome, Outcome::Moved | Outcome::Undecided);
+        if let Some(claim) = claim.filter(|_| is_open && self.phase != Phase::Left) {
+            let update = self.exchange_with(None, vec![claim]);
+            self.merge(FrameKind::Sync, &update);
+        }
+    }
+}
+
+impl Move {
+    async fn probe(&mut self, prober: &Prober<'_>) {
+        self.outcome = match prober.probe(&self.holder).await {
+            Presence::Gone => Outcome::Moved,
+            Presence::Frozen => Outcome::Undecided,
+            Presence::Alive => match prober.probe(self.claim.member.id()).await {
+                Presence::Alive => Outcome::Duplicate,
+                Presence::Frozen | Presence::Gone => Outcome::Outdated,
+            },
+        };
+    }
+}

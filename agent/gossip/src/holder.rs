@@ -1,0 +1,190 @@
+//! Asks an address whether a node still runs there (safety rule 8).
+//!
+//! The request names the node itself as its sender, so every release refuses it at once and merges nothing. The reason
+//! for the refusal is the answer.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use foca::{Member, State};
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+use uuid::Uuid;
+
+use super::codec::{Entry, Exchange, FrameKind};
+use super::encryption::Sealer;
+use super::identity::Identity;
+use super::record::Record;
+use super::snapshot::{self, Snapshot};
+use super::{JoinError, Settings, StartError, sync};
+use agent_env::Env;
+
+/// Start of the refusal of a node that is not the expected one.
+pub(crate) const OTHER_NODE: &str = "this is another node than the expected one";
+
+/// Refusal of a node that has left.
+pub(crate) const HAS_LEFT: &str = "this node has left the pool";
+
+/// Time for an answer after the connection was accepted.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// How long a starting agent waits for a connection to its former address. Every restart of a pod takes this time,
+/// because that address is silent. The other members check again, and wait longer.
+pub(crate) const CONNECT_TIME_MIN: Duration = Duration::from_millis(200);
+
+/// How long a starting agent waits for a process at its former address that accepts connections and answers none.
+const FROZEN_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Members that are asked for the former address, if the snapshot is of a release that does not store it.
+const WITNESSES_MAX: usize = 3;
+
+/// What is at the address of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Presence {
+    /// The node answers.
+    Alive,
+    /// Something accepts connections and answers none, as a frozen process does.
+    Frozen,
+    /// Nothing, or another node.
+    Gone,
+}
+
+/// Sends single requests, apart from the driver.
+pub(crate) struct Prober<'a> {
+    pub(crate) env: &'a Env,
+    pub(crate) sealer: Option<&'a Sealer>,
+    pub(crate) pool: &'a str,
+    /// Time after which a silent address counts as gone.
+    pub(crate) connect_time: Duration,
+}
+
+impl Prober<'_> {
+    /// Asks the address of `who` whether that node runs there.
+    pub(crate) async fn probe(&self, who: &Identity) -> Presence {
+        self.presence(who.addr, &self.request(who, who.id)).await
+    }
+
+    async fn presence(&self, address: SocketAddr, request: &Exchange) -> Presence {
+        match self.ask(address, FrameKind::Fetch, request).await {
+            None => Presence::Frozen,
+            Some(Err(JoinError::Refused { reason, .. }))
+                if !reason.starts_with(OTHER_NODE) && reason != HAS_LEFT =>
+            {
+                Presence::Alive
+            }
+            // This machine may have run out of descriptors or ports, which says nothing about the other.
+            Some(Err(JoinError::Connect { source, .. })) if is_local_failure(&source) => {
+                sleep(self.connect_time).await;
+                Presence::Frozen
+            }
+            Some(_) => Presence::Gone,
+        }
+    }
+
+    /// Sends a request; `None` if the connection is accepted and no answer comes.
+    async fn ask(
+        &self,
+        address: SocketAddr,
+        kind: FrameKind,
+        request: &Exchange,
+    ) -> Option<Result<Exchange, JoinError>> {
+        let stream = match sync::connect(self.env, address, self.connect_time).await {
+            Ok(stream) => stream,
+            Err(error) => return Some(Err(error)),
+        };
+        let answer = sync::exchange_on(stream, self.sealer, address, kind, request);
+        timeout(ANSWER_TIME_MAX, answer).await.ok()
+    }
+
+    fn request(&self, sender: &Identity, to: Uuid) -> Exchange {
+        let instance = self.env.random.next_u64();
+        Exchange::new(instance, sender.clone(), Some(to), self.pool)
+    }
+
+    /// Where the members of `snapshot` know the node `own`.
+    async fn address_known_to_others(
+        &self,
+        own: &Identity,
+        snapshot: &Snapshot,
+    ) -> Option<SocketAddr> {
+        // Without entries, a request changes nothing.
+        let nobody = &Identity {
+            id: Uuid::nil(),
+            ..own.clone()
+        };
+        let witnesses = snapshot.members.iter().take(WITNESSES_MAX);
+        let states = witnesses.map(|(id, member)| async move {
+            let request = self.request(nobody, *id);
+            self.ask(member.addr, FrameKind::Sync, &request).await?.ok()
+        });
+        let states = join_all(states).await.into_iter().flatten();
+        let mut known = states
+            .flat_map(|state| state.entries)
+            .map(|entry| entry.member);
+        Some(known.find(|member| member.id().id == own.id)?.id().addr)
+    }
+}
+
+/// Checks that this node does not run already at the address where its data directory was last used. Call it before
+/// anything else is started: a copy must do no harm, also to agents of earlier releases.
+///
+/// # Errors
+/// [`StartError::Duplicate`] if it does.
+pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), StartError> {
+    // What cannot be read is reported by the start itself.
+    let Some(snapshot) = snapshot::peek(env, &settings.snapshot) else {
+        return Ok(());
+    };
+    let sealer = Sealer::of(env, settings)?;
+    let prober = Prober {
+        env,
+        sealer: sealer.as_deref(),
+        pool: &settings.pool,
+        connect_time: CONNECT_TIME_MIN,
+    };
+    let own = settings.identity(snapshot.generation);
+    let address = match snapshot.address {
+        Some(address) => Some(address),
+        None => prober.address_known_to_others(&own, &snapshot).await,
+    };
+    let Some(address) = address else {
+        return Ok(());
+    };
+    // With this entry the original can say where its copy is.
+    let mut request = prober.request(&own, own.id);
+    request.entries.push(Entry {
+        record: Some(Record {
+            generation: own.generation,
+            version: 0,
+            tags: settings.tags.clone(),
+        }),
+        ..Entry::of(Member::new(own.clone(), 0, State::Alive))
+    });
+    let (deadline, mut has_warned) = (Instant::now() + FROZEN_TIME_MAX, false);
+    loop {
+        match prober.presence(address, &request).await {
+            Presence::Alive => {
+                let name = settings.name.clone();
+                return Err(StartError::Duplicate { name, address });
+            }
+            // At its own address, that may be a proxy that waits for this agent.
+            Presence::Frozen if address != own.addr && Instant::now() < deadline => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(
+                        target: "serf",
+                        "this data directory was last used at {address}, where a process accepts connections and does not answer: waiting up to {} s for it to answer or end",
+                        FROZEN_TIME_MAX.as_secs()
+                    );
+                }
+            }
+            Presence::Frozen | Presence::Gone => return Ok(()),
+        }
+    }
+}
+
+/// Whether a connection failed before anything was sent.
+fn is_local_failure(error: &io::Error) -> bool {
+    // ENOMEM, ENFILE and EMFILE.
+    matches!(error.raw_os_error(), Some(12 | 23 | 24))
+}

@@ -1,0 +1,78 @@
+//! Two processes with one node id.
+
+use agent_types::alarm::AlarmKind;
+
+use super::*;
+
+/// Settings for a process with the identity and the snapshot of `original`, at another address.
+fn copy_of(original: &Peer) -> (Settings, Arc<TempDir>) {
+    let folder = Arc::new(tempfile::tempdir().unwrap());
+    let mut settings = settings(&original.settings.name, &folder);
+    settings.id = original.settings.id;
+    std::fs::create_dir(folder.path().join("serf")).unwrap();
+    std::fs::copy(&original.settings.snapshot, &settings.snapshot).unwrap();
+    (settings, folder)
+}
+
+#[tokio::test]
+async fn copy_finds_the_original_before_it_starts() {
+    let original = Peer::new("A").await;
+    let (settings, _folder) = copy_of(&original);
+    let refused = check_not_running(&Env::real(), &settings)
+        .await
+        .unwrap_err();
+    assert!(
+        refused.to_string().contains(&original.address()),
+        "{refused}"
+    );
+    let seen = original.gossip.conflicts();
+    assert_eq!(seen[0].alarm.kind, AlarmKind::DuplicateIdentity);
+
+    original.gossip.shutdown().await;
+    check_not_running(&Env::real(), &settings).await.unwrap();
+}
+
+#[tokio::test]
+async fn copy_of_an_earlier_release_asks_other_members_for_its_address() {
+    let peers = pool(&["A", "B"]).await;
+    let (settings, _folder) = copy_of(&peers[0]);
+    let mut snapshot = snapshot::Snapshot::new();
+    let known = KnownMember {
+        name: "B".to_owned(),
+        addr: peers[1].settings.advertise,
+        seen: 0,
+    };
+    snapshot.members.insert(peers[1].settings.id, known);
+    std::fs::write(&settings.snapshot, snapshot.encode()).unwrap();
+    let refused = check_not_running(&Env::real(), &settings).await;
+    assert!(matches!(refused, Err(StartError::Duplicate { .. })));
+}
+
+#[tokio::test]
+async fn living_member_keeps_its_address_and_a_stopped_one_moves() {
+    let peers = pool(&["A", "B"]).await;
+    let (a, b) = (&peers[0], &peers[1]);
+    let (settings, folder) = copy_of(b);
+    let copy = Peer::start(settings, folder).await;
+    let refusal = copy.join(a).await.unwrap_err().to_string();
+    assert!(refusal.contains("is in use by 'B'"), "{refusal}");
+    assert_eq!(a.member(b).unwrap().addr, b.settings.advertise);
+    for side in [a, &copy] {
+        assert_eq!(side.gossip.conflicts()[0].addr, copy.settings.advertise);
+    }
+
+    b.gossip.shutdown().await;
+    copy.join(a).await.unwrap();
+    assert_eq!(a.member(b).unwrap().addr, copy.settings.advertise);
+}
+
+#[tokio::test]
+async fn third_member_does_not_bring_a_copy_into_the_pool() {
+    let peers = pool(&["A", "B"]).await;
+    let (settings, folder) = copy_of(&peers[1]);
+    let (copy, newcomer) = (Peer::start(settings, folder).await, Peer::new("C").await);
+    newcomer.join(&copy).await.unwrap();
+    let refusal = newcomer.join(&peers[0]).await.unwrap_err().to_string();
+    assert!(refusal.contains("is in use by 'B'"), "{refusal}");
+    assert_eq!(peers[0].gossip.members().len(), 2);
+}
