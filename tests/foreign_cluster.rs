@@ -1,57 +1,95 @@
-//! Servers of another cluster join the gossip pool: they become members, but never Raft peers.
+//! Safety rules 3 and 10: two clusters with the same datacenter name come into contact.
 
-use std::time::Duration;
+use tests::{Cluster, SERVERS, eventually};
 
-use tests::{Cluster, SERVERS, holds};
+/// Starts a cluster of one server, whose key `whose` has the server's name.
+fn start_alone(cluster: &mut Cluster, name: &str, flags: &[&str]) {
+    cluster[name].start(&[&["-server", "-bootstrap"], flags].concat());
+    cluster[name].wait_for_line("consul: cluster leadership acquired");
+    cluster[name].put("/v1/kv/whose", name);
+}
+
+fn wait_until_it_reads(cluster: &Cluster, name: &str, key: &str, value: &str) {
+    eventually(&format!("{name} reads {value}"), || {
+        match cluster[name].http().get(&format!("/v1/kv/{key}?raw")) {
+            Ok(reply) if reply.text() == value => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+}
 
 #[test]
-fn servers_of_another_cluster_are_never_added() {
+fn a_join_of_two_clusters_is_refused_and_names_the_stray_one() {
     let mut cluster = Cluster::formed();
-    cluster["A"].put("/v1/kv/whose", "ours");
-    // Their first server no longer has the flag, so only the cluster id distinguishes them.
-    cluster["D"].start(&["-server", "-bootstrap"]);
-    cluster["D"].wait_for_line("consul: cluster leadership acquired");
-    cluster["E"].start(&["-server"]);
-    cluster["E"].wait_until_up();
-    cluster["D"].cli(&["join", &cluster.address("E")]).success();
-    cluster.wait_for_voters(&["D", "E"]);
-    cluster["D"].put("/v1/kv/whose", "theirs");
-    cluster["D"].kill();
-    cluster["D"].start(&["-server"]);
-    cluster.wait_for_voters(&["D", "E"]);
+    for _ in 0..20 {
+        cluster["A"].put("/v1/kv/whose", "ours");
+    }
+    start_alone(&mut cluster, "D", &[]);
+    let joined = cluster["D"].cli(&["join", &cluster.address("B")]);
+    assert_eq!(joined.code, Some(1), "{joined:?}");
+    let said = [
+        format!("{}{}", joined.stdout, joined.stderr),
+        cluster["D"].wait_for_alarm("foreign_cluster.B"),
+        cluster["B"]
+            .wait_for_line("belongs to another cluster, not adding Raft peer")
+            .text,
+    ];
+    let ids = ["B", "D"].map(|name| cluster[name].info("consul", "cluster_id").expect("an id"));
+    for text in said {
+        assert!(ids.iter().all(|id| text.contains(id)), "{text}");
+        assert!(text.contains("(voters: 3, log index: "), "{text}");
+        assert!(
+            text.contains("that of 'D' is probably the stray one"),
+            "{text}"
+        );
+    }
+    cluster.wait_for_members("B", &SERVERS.map(|name| (name, "alive")));
+    cluster.wait_for_members("D", &[("D", "alive")]);
+    cluster.wait_for_voters(&SERVERS);
+    assert_eq!(cluster["B"].value("whose", "").as_deref(), Some("ours"));
+    assert_eq!(cluster["D"].value("whose", "").as_deref(), Some("D"));
+}
 
-    cluster["B"].cli(&["join", &cluster.address("D")]).success();
-    let all = ["A", "B", "C", "D", "E"].map(|name| (name, "alive"));
-    cluster.wait_for_members("A", &all);
-    cluster.wait_for_members("E", &all);
+#[test]
+fn a_client_follows_only_a_cluster_that_has_restored_its_own() {
+    let mut cluster = Cluster::new();
+    start_alone(&mut cluster, "A", &[]);
+    cluster["A"].put("/v1/kv/whose", "first");
+    let join = format!("-retry-join={}", cluster.address("A"));
+    let quick = r#"-hcl=performance { rpc_hold_timeout = "200ms" }"#;
+    cluster["D"].start(&[&join, "-retry-interval=1s", quick]);
+    wait_until_it_reads(&cluster, "D", "whose", "first");
+    let file = cluster.path("saved.snap").display().to_string();
+    cluster["A"].cli(&["snapshot", "save", &file]).success();
 
-    let expected = |names: &[&str]| -> Vec<String> {
-        names.iter().map(|n| cluster[*n].server_address()).collect()
-    };
-    let (ours, theirs) = (expected(&SERVERS), expected(&["D", "E"]));
-    holds(
-        "both clusters keep their voters and leaders",
-        Duration::from_secs(5),
-        || {
-            for (names, wanted) in [(&SERVERS[..], &ours), (&["D", "E"], &theirs)] {
-                for name in names {
-                    let voters = cluster[*name].voters()?;
-                    if voters != *wanted {
-                        return Err(format!("{name} has the voters {voters:?}"));
-                    }
-                    let leader = cluster[*name].leader()?;
-                    if !leader.is_empty() && !wanted.contains(&leader) {
-                        return Err(format!("{name} follows {leader}"));
-                    }
-                }
-            }
-            Ok(())
-        },
+    // Another cluster gets the address of the client's server.
+    cluster["A"].kill();
+    cluster["A"].data = cluster.path("other");
+    start_alone(&mut cluster, "A", &[]);
+    eventually("the client reports the other cluster", || {
+        let read = cluster["D"].get("/v1/kv/whose?raw");
+        assert_eq!(read.status, 500, "{}", read.text());
+        cluster["D"].info("alarms", "foreign_cluster.A")
+    });
+
+    cluster["A"].cli(&["snapshot", "restore", &file]).success();
+    wait_until_it_reads(&cluster, "D", "whose", "first");
+    cluster.wait_for_members("A", &[("A", "alive"), ("D", "alive")]);
+}
+
+#[test]
+fn the_wan_pool_takes_no_second_cluster_for_a_datacenter() {
+    let mut cluster = Cluster::new();
+    start_alone(&mut cluster, "A", &[]);
+    start_alone(&mut cluster, "B", &[]);
+    start_alone(&mut cluster, "C", &["-datacenter=dc2"]);
+    let join = |name: &str| cluster[name].cli(&["join", "-wan", &cluster.address("C")]);
+    join("A").success();
+    let refused = join("B");
+    assert!(
+        format!("{refused:?}").contains("Two clusters never merge"),
+        "{refused:?}"
     );
-    for name in SERVERS {
-        assert_eq!(cluster[name].value("whose", "").as_deref(), Some("ours"));
-    }
-    for name in ["D", "E"] {
-        assert_eq!(cluster[name].value("whose", "").as_deref(), Some("theirs"));
-    }
+    let members = cluster["C"].json("/v1/agent/members?wan=1");
+    assert_eq!(members.as_array().map(Vec::len), Some(2), "{members}");
 }

@@ -14,6 +14,7 @@ mod bootstrap_without_data;
 mod cli;
 #[path = "connect/main.rs"]
 mod connect;
+mod copies;
 mod data_dirs;
 mod dns;
 mod documented_tests;
@@ -38,6 +39,7 @@ mod packages;
 mod protocol_versions;
 mod raft_recovery;
 mod request_limits;
+mod rollback;
 mod s3;
 mod second_bootstrap;
 mod service_manager;

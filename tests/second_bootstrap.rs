@@ -15,7 +15,8 @@ fn two_bootstrapped_servers_never_merge_and_the_documented_repair_works() {
         cluster[name].wait_for_line("consul: cluster leadership acquired");
         cluster[name].put("/v1/kv/mine", name);
     }
-    cluster["A"].cli(&["join", &cluster.address("C")]).success();
+    let refusal = cluster["A"].cli(&["join", &cluster.address("C")]).failure();
+    assert!(refusal.contains("Failed to join"), "{refusal}");
 
     for (own, other) in [("A", "C"), ("C", "A")] {
         let line = cluster[own].wait_for_line(CONFLICT).text;
@@ -38,7 +39,7 @@ fn two_bootstrapped_servers_never_merge_and_the_documented_repair_works() {
             Ok(())
         },
     );
-    cluster.wait_for_members("A", &[("A", "alive"), ("C", "alive")]);
+    cluster.wait_for_members("A", &[("A", "alive")]);
     for name in ["A", "C"] {
         assert_eq!(cluster[name].value("mine", "").as_deref(), Some(name));
     }

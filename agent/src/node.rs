@@ -1,6 +1,8 @@
 //! A running node: starts and stops its tasks, and is the handle that the HTTP API, DNS and the command line use.
 
 mod access;
+mod affiliation;
+mod alarms;
 mod certify;
 mod connect;
 mod coordinate;
@@ -12,6 +14,7 @@ mod info;
 mod join;
 mod join_again;
 mod keyring;
+mod leadership;
 mod leave;
 mod listen;
 mod local;
@@ -48,6 +51,7 @@ pub use crate::rpc::{
     Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply,
 };
 pub use gauges::Gauge;
+pub use leadership::Obstacle;
 pub use local::ReloadError;
 pub use observations::ClusterObservations;
 pub use snapshot::Snapshot;

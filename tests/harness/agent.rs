@@ -68,6 +68,19 @@ impl Output {
     }
 }
 
+/// Copies a data directory as a snapshot of the disk would, in the place of what is at `to`. A running agent must be
+/// frozen meanwhile.
+///
+/// # Panics
+/// If that fails.
+pub fn copy_data(from: &Path, to: &Path) {
+    if to.exists() {
+        std::fs::remove_dir_all(to).expect("a directory of the test");
+    }
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.expect("cp runs").success(), "cannot copy {from:?}");
+}
+
 /// Runs a program of this workspace and waits for it.
 ///
 /// # Panics
@@ -325,6 +338,12 @@ impl Agent {
                 }
             })
         })
+    }
+
+    /// Waits for the alarm with this key (`KIND.NODE`), and returns its text.
+    pub fn wait_for_alarm(&self, key: &str) -> String {
+        let what = format!("{} has the alarm {key}", self.name);
+        eventually(&what, || self.info("alarms", key))
     }
 
     /// Sorted addresses of the voters, as this agent's servers know them.

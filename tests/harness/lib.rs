@@ -19,7 +19,7 @@ mod small_disk;
 mod wait;
 
 pub use address::AddressBlock;
-pub use agent::{Agent, Output, run};
+pub use agent::{Agent, Output, copy_data, run};
 pub use binary::{binary, released_agent};
 pub use cluster::{Cluster, SERVERS};
 pub use dns::{resolve, resolve_at};

@@ -14,10 +14,13 @@ use openraft::{ChangeMembers, Config, Instant as _, Raft, ServerState, SnapshotP
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::admission::Gate;
 use super::batch::{ProposalBatcher, ReadIndexBatcher};
 use super::confirmation::DirectConfirmation;
 use super::contacts::{Contacts, Quorum};
+use super::epochs::store::{self as epochs, EpochStore};
 use super::error::{Error, stopped, write_error};
+use super::greeting::Greeter;
 use super::identity::{self, Identity};
 use super::inspect::Inspector;
 use super::lease::{Lease, quorum};
@@ -33,9 +36,11 @@ use crate::transport::{Pool, Purpose, Reconnects, Versions};
 use agent_env::Env;
 use agent_state::{Outcome, SharedStore};
 
+mod other_servers;
+
 /// Longest silence of a leader, or of its quorum, after which it counts as gone: far above the heartbeat interval and any
 /// pause of a busy machine. With a quorum, another leader is elected sooner.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Timing and size limits of Raft. `docs/internals/consensus.md` explains the defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +105,9 @@ pub enum StartError {
     /// The Raft identity cannot be read.
     #[error(transparent)]
     Identity(#[from] identity::Error),
+    /// The epochs cannot be read.
+    #[error(transparent)]
+    Epochs(#[from] epochs::Error),
     /// `peers.json` cannot be applied.
     #[error(transparent)]
     Recovery(#[from] recovery::Error),
@@ -118,6 +126,7 @@ pub struct Consensus {
     disk_space: watch::Receiver<DiskSpace>,
     addresses: AddressBook,
     network: Arc<NetworkShared>,
+    greeter: Arc<Greeter>,
     lease: Arc<Lease>,
     contacts: Arc<Contacts>,
     proposals: Arc<ProposalBatcher>,
@@ -127,7 +136,7 @@ pub struct Consensus {
     reader: LogReader,
     /// Held while the configuration is changed.
     changes: Arc<tokio::sync::Mutex<()>>,
-    _tasks: Arc<[AbortOnDropHandle<()>; 2]>,
+    tasks: Arc<[AbortOnDropHandle<()>; 5]>,
 }
 
 impl Consensus {
@@ -161,13 +170,17 @@ impl Consensus {
         snapshots.may_remove(log.spares());
         let has_data = has_vote_or_entries(&mut log).await? || snapshots.latest()?.is_some();
         let identity = Arc::new(Identity::open(env, folder, has_data)?);
+        let epochs = Arc::new(EpochStore::open(env.disk.clone(), folder, has_data)?);
+        let unsaved = epochs.watch();
+        let request = options.recovery;
         let log =
-            recovery::recover(env, folder, &identity, log, &snapshots, options.recovery).await?;
+            recovery::recover(env, folder, &identity, log, &snapshots, &epochs, request).await?;
         let (log_failed, disk_space) = (log.failed(), log.disk_space());
         let contacts = Arc::new(Contacts::default());
         let network = Arc::new(NetworkShared {
             env: env.clone(),
             identity: identity.clone(),
+            gate: Gate::new(env.random.next_u64(), epochs.clone()),
             addresses: addresses.clone(),
             votes: Pool::new(
                 env.net.clone(),
@@ -181,7 +194,7 @@ impl Consensus {
             contacts: contacts.clone(),
             timeout: options.election_timeout_max * 2,
         });
-        let machine = StateMachine::new(shared, snapshots.clone());
+        let machine = StateMachine::new(shared, snapshots.clone(), epochs.clone());
         let reader = log.reader();
         // It may have confirmed a leader just before it stopped, so it must neither vote nor campaign until that lease
         // is over.
@@ -195,14 +208,21 @@ impl Consensus {
         let raft = Raft::new(identity.raft_id(), config, factory, log, machine)
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
+        let greeter = Arc::new(Greeter::new(network.clone(), raft.metrics()));
         let service = Service::new(
-            identity.clone(),
+            network.clone(),
+            greeter.clone(),
             raft.clone(),
             disk_space.clone(),
             snapshots.clone(),
             vote_delay,
         );
-        let eligibility = election::follow(raft.clone(), disk_space.clone(), vote_delay);
+        let is_eligible = {
+            let (network, log) = (network.clone(), reader.clone());
+            move || other_servers::ineligible(&network, &log).is_none()
+        };
+        let eligibility =
+            election::follow(raft.clone(), disk_space.clone(), vote_delay, is_eligible);
         let compaction = compaction::follow(
             raft.clone(),
             reader.clone(),
@@ -210,7 +230,13 @@ impl Consensus {
             disk_space.clone(),
             options,
         );
-        let tasks = [tokio::spawn(eligibility), tokio::spawn(compaction)];
+        let tasks = [
+            tokio::spawn(eligibility),
+            tokio::spawn(compaction),
+            tokio::spawn(election::record_leaderships(raft.clone(), network.clone())),
+            tokio::spawn(epochs.keep_saved(unsaved)),
+            tokio::spawn(greeter.clone().run()),
+        ];
         let lease = Arc::new(Lease::new(options.election_timeout_max));
         let direct = DirectConfirmation::new(&raft, reader.clone(), network.clone(), lease.clone());
         Ok(Self {
@@ -224,9 +250,10 @@ impl Consensus {
             service: Arc::new(service),
             log_failed,
             disk_space,
-            _tasks: Arc::new(tasks.map(AbortOnDropHandle::new)),
+            tasks: Arc::new(tasks.map(AbortOnDropHandle::new)),
             addresses,
             network,
+            greeter,
             lease,
             changes: Arc::default(),
         })
@@ -260,7 +287,12 @@ impl Consensus {
 
     /// The current state of Raft. Copies the whole configuration: do not call it for each request.
     pub fn status(&self) -> Status {
-        Status::of(&self.metrics.borrow_watched(), self.reader.last())
+        let mut status = Status::of(&self.metrics.borrow_watched(), self.reader.last());
+        status.lacking_space = self.greeter.lacking_space();
+        if self.check_disk_space().is_err() {
+            status.lacking_space.insert(status.id);
+        }
+        status
     }
 
     /// An [`Inspector`] of this server's state and log.
@@ -331,6 +363,7 @@ impl Consensus {
     /// Connects to the server at `address` without a further pause, because there is news that it is back.
     pub fn expect_back(&self, address: std::net::SocketAddr) {
         self.network.reconnects.reset(address);
+        self.greeter.expect_back(address);
     }
 
     /// Replaces the connections to other servers, because they were opened under other settings.
@@ -556,6 +589,9 @@ impl Consensus {
 
     /// Stops Raft. Data on disk stays; other servers are not informed.
     pub async fn shutdown(&self) {
+        for task in self.tasks.iter() {
+            task.abort();
+        }
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(target: "raft", "raft did not stop cleanly: {error}");
         }
@@ -593,6 +629,8 @@ fn config(options: Options, elect: bool) -> Config {
         // they are written and leads again in the same term, it uses the same log ids for other entries. Followers keep
         // the ones that they have, so the logs differ for ever (found by killing leaders under load).
         enable_leader_restore: Some(false),
+        // A follower whose disk went back in time gets the entries again. `admission` keeps its vote from doing harm.
+        allow_log_reversion: Some(true),
         // openraft allocates these queues in full, with 400 bytes per element: its defaults of 65536 would take 26 MB
         // of an idle server. When they are full, callers wait.
         api_channel_size: Some(2048),

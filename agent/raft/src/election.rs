@@ -1,14 +1,20 @@
-//! Allows or forbids this server to start elections: not right after a restart, and not on a full disk.
+//! Allows or forbids this server to start elections: not right after a restart, and not on a full disk. Records the
+//! elections that it wins.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::{Raft, ServerState};
 use tokio::sync::watch;
 
 use super::TypeConfig;
 use super::log::DiskSpace;
+use super::network::Shared as Network;
 use super::state_machine::StateMachine;
+
+/// Interval of checks whether a server that is behind has caught up.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The facts that decide whether this server may start an election.
 #[derive(Debug, Clone, Copy)]
@@ -26,14 +32,40 @@ fn may_campaign(conditions: Conditions) -> bool {
     conditions.has_space || conditions.only_voter
 }
 
+/// Records each term that this process leads.
+pub(super) async fn record_leaderships(
+    raft: Raft<TypeConfig, StateMachine>,
+    network: Arc<Network>,
+) {
+    let mut roles = raft.server_metrics();
+    loop {
+        let led = {
+            let roles = roles.borrow_watched();
+            (roles.state == ServerState::Leader).then_some(roles.vote.leader_id.term)
+        };
+        if let Some(term) = led {
+            network.gate.record_own_leadership(term);
+        }
+        if roles.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 /// Waits for `vote_delay`, then enables and disables elections as the free disk space changes.
 pub(super) async fn follow(
     raft: Raft<TypeConfig, StateMachine>,
     mut disk_space: watch::Receiver<DiskSpace>,
     vote_delay: Option<Duration>,
+    is_eligible: impl Fn() -> bool,
 ) {
     if let Some(vote_delay) = vote_delay {
         tokio::time::sleep(vote_delay).await;
+    }
+    // Requests for votes are checked one by one. But a disk from the time of the bootstrap makes this server the only
+    // voter, which asks nobody.
+    while !is_eligible() {
+        tokio::time::sleep(CATCH_UP_INTERVAL).await;
     }
     let id = *raft.node_id();
     let metrics = raft.metrics();

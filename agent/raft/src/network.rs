@@ -16,8 +16,8 @@ use openraft::AnyError;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::InstantOf;
 use openraft::{Instant as _, RaftNetworkFactory, RaftNetworkV2};
@@ -28,19 +28,22 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::admission::Gate;
 use super::blocking::run_blocking;
 use super::codec::{WireVote, decode, encode};
 use super::contacts::Contacts;
+use super::greeting::Greeting;
 use super::identity::Identity;
 use super::state_machine::{Content, Snapshot};
 use super::types::Vote;
 use super::wire::{
     Admission, Route, SnapshotPart, WireAppendResponse, WireSnapshotHead, WireTransfer,
-    WireVoteRequest, WireVoteResponse, put_append,
+    WireVoteRequest, WireVoteResponse, put_append, put_hello,
 };
 use super::{PeerNode, RaftId, TypeConfig, buffer};
 use crate::transport::{
-    self, Negotiated, Pool, Purpose, Reconnects, Versions, read_frame, write_frame,
+    self, IDENTIFIED_SINCE, Negotiated, Pool, Purpose, Reconnects, Versions, read_frame,
+    write_frame,
 };
 use agent_env::Env;
 
@@ -75,6 +78,7 @@ pub type AddressBook = Arc<ArcSwap<BTreeMap<RaftId, SocketAddr>>>;
 pub(super) struct Shared {
     pub(super) env: Env,
     pub(super) identity: Arc<Identity>,
+    pub(super) gate: Gate,
     pub(super) addresses: AddressBook,
     pub(super) versions: Arc<Versions>,
     pub(super) votes: Pool,
@@ -93,6 +97,66 @@ impl Shared {
         self.votes.replace_connections();
         self.replaced.swap(Arc::default()).cancel();
     }
+
+    /// Greets the server `target` at `address`; `None` if it is of a release without greetings.
+    pub(super) async fn greet(
+        &self,
+        target: RaftId,
+        address: SocketAddr,
+    ) -> RpcResult<Option<Greeting>> {
+        if !self.versions.may_speak(address, IDENTIFIED_SINCE) {
+            return Ok(None);
+        }
+        let (_, greeting) = self.open(target, address, Purpose::Greeting).await?;
+        Ok(Some(greeting))
+    }
+
+    /// Opens a connection, and returns it with the answer of the other server once that has accepted it.
+    async fn open<A: DeserializeOwned>(
+        &self,
+        target: RaftId,
+        address: SocketAddr,
+        purpose: Purpose,
+    ) -> RpcResult<(Negotiated, A)> {
+        let route = self.route(target)?;
+        let (net, timeout) = (&*self.env.net, self.timeout);
+        let mut connection = transport::open(net, address, purpose, &self.versions, timeout)
+            .await
+            .map_err(io_error)?;
+        let introduction = self.introduction(route, connection.version);
+        let stream = &mut connection.stream;
+        let exchange = async {
+            write_frame(stream, &[&introduction]).await?;
+            stream.flush().await?;
+            read_frame(stream).await?.ok_or_else(closed)
+        };
+        let answer = tokio::time::timeout(timeout, exchange)
+            .await
+            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            .map_err(unreachable)?;
+        Ok((connection, admitted(&answer)?))
+    }
+
+    fn route(&self, to: RaftId) -> RpcResult<Route> {
+        let cluster = match (self.identity.cluster(), self.identity.promise()) {
+            (Some(cluster), _) => cluster,
+            // While the cluster is being formed, the server has only promised to join it.
+            (None, Some((cluster, _))) => cluster,
+            (None, None) => return Err(refused("this server belongs to no cluster yet")),
+        };
+        let from = self.identity.raft_id();
+        Ok(Route { cluster, from, to })
+    }
+
+    /// The start of every call and connection: the route, and the hello if the version has one.
+    fn introduction(&self, route: Route, version: u8) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        route.put(&mut bytes);
+        if version >= IDENTIFIED_SINCE {
+            put_hello(&self.gate.hello(), &mut bytes);
+        }
+        bytes
+    }
 }
 
 /// Creates the [`Peer`] of each server for openraft.
@@ -109,6 +173,9 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
 /// Connections to one other server.
 pub(super) struct Peer {
     server: OtherServer,
+    name: String,
+    /// Index up to which it has confirmed this leader's log.
+    matched: Option<u64>,
     append: Option<AppendConnection>,
     /// An attempt to open the connection for appends. It outlives its caller: a heartbeat is dropped after a few dozen
     /// milliseconds, which may be less than opening takes, and the next one would begin from the start.
@@ -185,33 +252,15 @@ impl OtherServer {
             .unwrap_or(self.configured)
     }
 
-    fn route(&self) -> RpcResult<Route> {
-        let cluster = match (
-            self.shared.identity.cluster(),
-            self.shared.identity.promise(),
-        ) {
-            (Some(cluster), _) => cluster,
-            // While the cluster is being formed, the server has only promised to join it.
-            (None, Some((cluster, _))) => cluster,
-            (None, None) => return Err(refused("this server belongs to no cluster yet")),
-        };
-        Ok(Route {
-            cluster,
-            from: self.shared.identity.raft_id(),
-            to: self.target,
-        })
-    }
-
     async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
         method: u8,
         message: &Q,
         timeout: Duration,
     ) -> RpcResult<A> {
-        let route = self.route()?;
-        let request = |_version: u8| {
-            let mut body = Vec::new();
-            route.put(&mut body);
+        let route = self.shared.route(self.target)?;
+        let request = |version: u8| {
+            let mut body = self.shared.introduction(route, version);
             body.extend_from_slice(&encode(message));
             Bytes::from(body)
         };
@@ -231,37 +280,24 @@ impl OtherServer {
     async fn open(&self, purpose: Purpose) -> RpcResult<Negotiated> {
         let attempt = self.shared.reconnects.start_when_due(|| self.address());
         let attempt = attempt.await;
-        let opened = self.open_at(attempt.address(), purpose).await;
+        let opened = self.shared.open(self.target, attempt.address(), purpose);
+        let opened = opened.await;
         attempt.end(opened.is_ok());
-        opened
+        opened.map(|(connection, ())| connection)
     }
 
-    async fn open_at(&self, address: SocketAddr, purpose: Purpose) -> RpcResult<Negotiated> {
-        let route = self.route()?;
-        let Shared {
-            env,
-            versions,
-            timeout,
-            ..
-        } = &*self.shared;
-        let timeout = *timeout;
-        let mut connection = transport::open(&*env.net, address, purpose, versions, timeout)
-            .await
-            .map_err(io_error)?;
-        let stream = &mut connection.stream;
-        let mut hello = Vec::new();
-        route.put(&mut hello);
-        let exchange = async {
-            write_frame(stream, &[&hello]).await?;
-            stream.flush().await?;
-            read_frame(stream).await?.ok_or_else(closed)
-        };
-        let answer = tokio::time::timeout(timeout, exchange)
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-            .map_err(unreachable)?;
-        admitted::<()>(&answer)?;
-        Ok(connection)
+    /// Asks for a vote or a pre-vote, unless this server must not become the leader.
+    async fn request_vote(
+        &self,
+        method: u8,
+        request: VoteRequest<TypeConfig>,
+        option: &RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let request = WireVoteRequest::from(request);
+        let eligible = self.shared.gate.check_own_candidacy(request.last_log_id);
+        eligible.map_err(unreachable)?;
+        let answer: WireVoteResponse = self.call(method, &request, vote_timeout(option)).await?;
+        Ok(answer.into())
     }
 
     async fn open_append(self) -> RpcResult<AppendConnection> {
@@ -328,6 +364,8 @@ impl Peer {
                 target,
                 configured: node.addr,
             },
+            name: node.name.clone(),
+            matched: None,
             append: None,
             opening: None,
         }
@@ -347,6 +385,22 @@ impl Peer {
         if let Ok(answers) = sent.await {
             // To its end, or the connection is not used again.
             answers.count().await;
+        }
+    }
+
+    /// Warns if an answer shows that the server has lost entries which it had confirmed.
+    fn notice_rollback(&mut self, answer: &StreamAppendResult<TypeConfig>) {
+        match answer {
+            Ok(matched) => self.matched = self.matched.max(matched.map(|id| id.index)),
+            Err(StreamAppendError::Conflict(at)) if Some(at.index) <= self.matched => {
+                self.matched = None;
+                tracing::warn!(
+                    target: "raft",
+                    "{} has lost log entries that it had stored, so its disk went back in time: sending them again",
+                    self.name
+                );
+            }
+            Err(_) => {}
         }
     }
 
@@ -475,6 +529,9 @@ impl<'s> AppendResponses<'s> {
                 .map(StreamAppendResult::from),
             Err(error) => Err(broken(error)),
         };
+        if let Ok(answer) = &answer {
+            self.peer.notice_rollback(answer);
+        }
         let goes_on = matches!(answer, Ok(Ok(_)));
         if goes_on {
             let OtherServer { shared, target, .. } = &self.peer.server;
@@ -541,15 +598,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let answer: WireVoteResponse = self
-            .server
-            .call(
-                method::VOTE,
-                &WireVoteRequest::from(request),
-                vote_timeout(&option),
-            )
-            .await?;
-        Ok(answer.into())
+        self.server
+            .request_vote(method::VOTE, request, &option)
+            .await
     }
 
     async fn pre_vote(
@@ -557,15 +608,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let answer: WireVoteResponse = self
-            .server
-            .call(
-                method::PRE_VOTE,
-                &WireVoteRequest::from(request),
-                vote_timeout(&option),
-            )
-            .await?;
-        Ok(answer.into())
+        self.server
+            .request_vote(method::PRE_VOTE, request, &option)
+            .await
     }
 
     async fn full_snapshot(

@@ -17,11 +17,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::epochs::RECOVERY_TERMS;
+use super::epochs::store::EpochStore;
 use super::identity::Identity;
 use super::log::LogStore;
 use super::snapshot::SnapshotStore;
 use super::state_machine::{load, save};
-use super::types::{LogId, SnapshotMeta, StoredMembership};
+use super::types::{LogId, SnapshotMeta, StoredMembership, Vote};
 use super::{PeerNode, RaftId};
 use agent_env::{Env, text_file, write_atomic};
 use agent_state::{Stamped, Store};
@@ -112,6 +114,7 @@ pub(super) async fn recover(
     identity: &Identity,
     mut log: LogStore,
     snapshots: &SnapshotStore,
+    epochs: &EpochStore,
     request: Option<QuorumRecovery>,
 ) -> Result<LogStore, Error> {
     let (path, info) = (folder.join(FILE), folder.join(INFO));
@@ -121,7 +124,7 @@ pub(super) async fn recover(
     }
     if !env.disk.exists(&path) {
         if let Some(request) = request.filter(|request| request.is_for(identity)) {
-            recover_only_voter(request, &mut log, snapshots).await?;
+            recover_only_voter(request, &mut log, snapshots, epochs).await?;
         }
         return Ok(log);
     }
@@ -147,6 +150,8 @@ pub(super) async fn recover(
         ));
     };
     replayed.membership = StoredMembership::new(Some(last), membership);
+    let begun = begin_recovery(identity.raft_id(), last, &mut log, epochs);
+    begun.await.map_err(Error::Storage)?;
     replayed
         .write(last, &mut log, snapshots)
         .await
@@ -167,6 +172,7 @@ async fn recover_only_voter(
     request: QuorumRecovery,
     log: &mut LogStore,
     snapshots: &SnapshotStore,
+    epochs: &EpochStore,
 ) -> Result<(), Error> {
     let end = log
         .get_log_state()
@@ -195,12 +201,30 @@ async fn recover_only_voter(
     let membership = Membership::new(vec![BTreeSet::from([request.raft_id])], nodes)
         .map_err(|e| Error::Storage(io::Error::other(e)))?;
     replayed.membership = StoredMembership::new(Some(last), membership);
+    let begun = begin_recovery(request.raft_id, last, log, epochs);
+    begun.await.map_err(Error::Storage)?;
     replayed
         .write(last, log, snapshots)
         .await
         .map_err(Error::Storage)?;
     tracing::warn!(target: "consul", "applied quorum_recovery: this server is the only voter now, with all of its log");
     Ok(())
+}
+
+/// Sets this server's future apart from that of the voters that are given up: it goes on in a term that they cannot have
+/// reached, and forgets what they have committed after the entry `last`.
+async fn begin_recovery(
+    own: RaftId,
+    last: LogId,
+    log: &mut LogStore,
+    epochs: &EpochStore,
+) -> io::Result<()> {
+    let vote = log.get_log_reader().await.read_vote().await?;
+    let voted = vote.map_or(0, |vote| vote.leader_id.term);
+    let term = voted.max(epochs.lock().last_term()) + RECOVERY_TERMS;
+    log.save_vote(&Vote::new(term, own)).await?;
+    epochs.lock().record_recovery(last.into(), term);
+    epochs.save()
 }
 
 /// Renames a `peers.json` that has been handled to `peers.json.OUTCOME-TIME`.

@@ -9,22 +9,26 @@ use futures::StreamExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::admission::Hello;
 use super::blocking::run_blocking;
 use super::codec::{WireVote, decode, encode};
+use super::greeting::{Distrust, Greeter};
 use super::identity::Identity;
 use super::log::DiskSpace;
-use super::network::{answer, method};
+use super::network::{Shared as Network, answer, method};
 use super::snapshot::{Meta, SnapshotStore, SnapshotWriter};
 use super::state_machine::{Content, Received, Snapshot, StateMachine};
 use super::wire::{
     Admission, Route, SnapshotPart, WireAppendResponse, WireSnapshotHead, WireTransfer,
-    WireVoteRequest, WireVoteResponse, decode_append,
+    WireVoteRequest, WireVoteResponse, decode_append, take_hello,
 };
 use super::{TypeConfig, types};
 use crate::transport::{
-    self, HANDSHAKE_TIMEOUT, Handler, IncomingCall, Negotiated, put_frame, read_frame, write_frame,
+    self, HANDSHAKE_TIMEOUT, Handler, IDENTIFIED_SINCE, IncomingCall, Negotiated, put_frame,
+    read_frame, write_frame,
 };
 use agent_state::{KeyTable, StoreDecoder};
 
@@ -45,6 +49,8 @@ const DISK_FULL: &str = "no room on the disk";
 
 /// Handles votes, appends and snapshots from servers of the same cluster.
 pub struct Service {
+    network: Arc<Network>,
+    greeter: Arc<Greeter>,
     identity: Arc<Identity>,
     raft: openraft::Raft<TypeConfig, StateMachine>,
     last_append: std::sync::Mutex<Option<tokio::time::Instant>>,
@@ -55,9 +61,17 @@ pub struct Service {
     snapshots: Arc<SnapshotStore>,
 }
 
+/// The admitted sender of a message.
+struct Sender {
+    /// `None` for a server of a release without greetings.
+    incarnation: Option<u64>,
+    /// Cancelled when another process takes its place.
+    replaced: CancellationToken,
+}
+
 /// Why a message is rejected.
 enum Rejection {
-    /// The message is for another server or another cluster, or the disk is full.
+    /// The message is for another server or cluster, its sender is a copy or has another history, or the disk is full.
     Refused(String),
     /// The message cannot be decoded.
     Malformed(transport::Error),
@@ -66,6 +80,15 @@ enum Rejection {
 impl From<super::codec::Error> for Rejection {
     fn from(error: super::codec::Error) -> Self {
         Rejection::Malformed(decode_error(error))
+    }
+}
+
+impl From<Distrust> for Rejection {
+    fn from(distrust: Distrust) -> Self {
+        match distrust {
+            Distrust::Refused(why) => Rejection::Refused(why),
+            Distrust::Unidentified(why) => Rejection::Malformed(transport::Error::Protocol(why)),
+        }
     }
 }
 
@@ -81,14 +104,17 @@ fn decode_error(error: super::codec::Error) -> transport::Error {
 
 impl Service {
     pub(super) fn new(
-        identity: Arc<Identity>,
+        network: Arc<Network>,
+        greeter: Arc<Greeter>,
         raft: openraft::Raft<TypeConfig, StateMachine>,
         disk_space: watch::Receiver<DiskSpace>,
         snapshots: Arc<SnapshotStore>,
         vote_delay: Option<Duration>,
     ) -> Self {
         Self {
-            identity,
+            identity: network.identity.clone(),
+            network,
+            greeter,
             raft,
             last_append: std::sync::Mutex::new(None),
             votes_from: vote_delay.map(|vote_delay| tokio::time::Instant::now() + vote_delay),
@@ -114,13 +140,31 @@ impl Service {
             .expect("no code panics while it holds this lock") = Some(now);
     }
 
-    /// Checks that a message is for this server and from its cluster. With `adopts`, a server without a cluster joins
-    /// the sender's: only a leader sends such messages, and only to servers that it has added.
-    fn admit(&self, route: Route, adopts: bool) -> Result<(), Rejection> {
+    /// Removes the introduction from the front of a message, and checks it: the route, the sender's process and its
+    /// history.
+    async fn admit(
+        &self,
+        message: &mut Bytes,
+        version: u8,
+        adopts: bool,
+    ) -> Result<Sender, Rejection> {
+        let route = Route::take(message)?;
+        let hello = (version >= IDENTIFIED_SINCE).then(|| take_hello(message));
+        let hello: Option<Hello> = hello.transpose()?;
         // openraft waits for the disk; further messages would only queue up.
         if self.disk_space.borrow().is_blocked() {
             return Err(Rejection::Refused(DISK_FULL.to_owned()));
         }
+        self.check_route(route, adopts)?;
+        Ok(Sender {
+            replaced: self.greeter.verify(route.from, hello.as_ref()).await?,
+            incarnation: hello.map(|hello| hello.incarnation),
+        })
+    }
+
+    /// Checks that a message is for this server and from its cluster. With `adopts`, a server without a cluster joins
+    /// the sender's: only a leader sends such messages, and only to servers that it has added.
+    fn check_route(&self, route: Route, adopts: bool) -> Result<(), Rejection> {
         if route.to != self.identity.raft_id() {
             return Err(Rejection::Refused(format!(
                 "this is raft server {}, not {}: the address was reused, or its raft folder is new",
@@ -149,10 +193,12 @@ impl Service {
 
     /// Handles the append requests of one connection, in order, until it ends.
     pub async fn serve_append(&self, connection: Negotiated) -> Result<(), transport::Error> {
-        let (mut read, mut write) = tokio::io::split(connection.stream);
-        if !self.handshake(&mut read, &mut write).await? {
+        let Negotiated { stream, version } = connection;
+        let (mut read, mut write) = tokio::io::split(stream);
+        let Some(leader) = self.handshake(&mut read, &mut write, version).await? else {
             return Ok(());
-        }
+        };
+        let (network, metrics) = (self.network.clone(), self.raft.server_metrics());
         let (queue, requests) = mpsc::channel(APPEND_QUEUE);
         let mut disk_space = self.disk_space.clone();
         let reader = AbortOnDropHandle::new(tokio::spawn(async move {
@@ -162,6 +208,15 @@ impl Service {
                 .map_err(transport::Error::Lost)?
             {
                 let request = decode_append(frame).map_err(decode_error)?;
+                let own_term = metrics.borrow_watched().vote.leader_id.term;
+                // openraft would replace committed entries with those of another history.
+                if leader.replaced.is_cancelled()
+                    || (network.gate)
+                        .check_append(leader.incarnation, &request, own_term)
+                        .is_err()
+                {
+                    break;
+                }
                 if !request.entries.is_empty() && !may_append(&mut disk_space).await {
                     break;
                 }
@@ -214,8 +269,10 @@ impl Service {
 
     /// Receives the snapshot on one connection and installs it.
     pub async fn serve_snapshot(&self, connection: Negotiated) -> Result<(), transport::Error> {
-        let (mut read, mut write) = tokio::io::split(connection.stream);
-        if !self.handshake(&mut read, &mut write).await? {
+        let Negotiated { stream, version } = connection;
+        let (mut read, mut write) = tokio::io::split(stream);
+        let leader = self.handshake(&mut read, &mut write, version).await?;
+        if leader.is_none() {
             return Ok(());
         }
         let frame = next_frame(&mut read).await?;
@@ -303,37 +360,71 @@ impl Service {
         }
     }
 
-    /// Reads the sender's identity from the first frame and answers whether it may send.
-    async fn handshake<R, W>(&self, read: &mut R, write: &mut W) -> Result<bool, transport::Error>
+    /// Answers the greeting on one connection.
+    pub async fn serve_greeting(&self, connection: Negotiated) -> Result<(), transport::Error> {
+        let mut stream = connection.stream;
+        let mut message = next_frame(&mut stream).await?;
+        let route = Route::take(&mut message).map_err(decode_error)?;
+        let hello = take_hello(&mut message).map_err(decode_error)?;
+        let promised = self.identity.promise().map(|(cluster, _)| cluster);
+        let own = (
+            self.identity.cluster().or(promised),
+            self.identity.raft_id(),
+        );
+        let space = self.disk_space.borrow().clone();
+        let admission = match own == (Some(route.cluster), route.to) {
+            true => Admission::Admitted(self.greeter.answer(route.from, &hello, &space)),
+            false => Admission::Refused("this is another server".to_owned()),
+        };
+        let sent = send(&mut stream, &answer(&admission)).await;
+        sent.map_err(transport::Error::Lost)
+    }
+
+    /// Reads the leader's introduction from the first frame and answers whether it may send.
+    async fn handshake<R, W>(
+        &self,
+        read: &mut R,
+        write: &mut W,
+        version: u8,
+    ) -> Result<Option<Sender>, transport::Error>
     where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
-        let mut hello = next_frame(read).await?;
-        let admission = match Route::take(&mut hello)
-            .map_err(Rejection::from)
-            .and_then(|route| self.admit(route, true))
-        {
-            Ok(()) => Admission::Admitted(()),
-            Err(Rejection::Refused(why)) => Admission::Refused(why),
+        let mut introduction = next_frame(read).await?;
+        let (admission, sender) = match self.admit(&mut introduction, version, true).await {
+            Ok(sender) => (Admission::Admitted(()), Some(sender)),
+            Err(Rejection::Refused(why)) => (Admission::Refused(why), None),
             Err(Rejection::Malformed(error)) => return Err(error),
         };
         send(write, &answer(&admission))
             .await
             .map_err(transport::Error::Lost)?;
-        Ok(matches!(admission, Admission::Admitted(())))
+        Ok(sender)
     }
 
-    async fn call(&self, method: u8, mut body: Bytes) -> Result<Bytes, Rejection> {
-        let route = Route::take(&mut body)?;
-        self.admit(route, false)?;
+    /// Checks a request for a vote against what is known of the history, which this server's disk may have forgotten.
+    fn check_vote(&self, method: u8, request: &WireVoteRequest) -> Result<(), Rejection> {
+        let (gate, term) = (&self.network.gate, request.vote.term);
+        if method == method::VOTE && gate.epochs.lock().leader_of(term).is_some() {
+            return Err(Rejection::Refused(format!("term {term} has a leader")));
+        }
+        let eligible = gate.check_candidate(request.last_log_id);
+        eligible.map_err(|why| Rejection::Refused(why.to_string()))
+    }
+
+    async fn call(&self, call: IncomingCall) -> Result<Bytes, Rejection> {
+        let (method, mut body) = (call.method, call.body);
+        self.admit(&mut body, call.version, false).await?;
         let stopped = |error: &dyn std::fmt::Display| Rejection::Refused(error.to_string());
         match method {
             method::VOTE | method::PRE_VOTE => {
-                let request = decode::<WireVoteRequest>(&body)?.into();
+                let request = decode::<WireVoteRequest>(&body)?;
                 if let Some(from) = self.votes_from {
                     tokio::time::sleep_until(from).await;
                 }
+                self.check_vote(method, &request)?;
+                let request = request.into();
                 let response = if method == method::VOTE {
                     self.raft.vote(request).await
                 } else {
@@ -424,8 +515,7 @@ async fn may_append(disk_space: &mut watch::Receiver<DiskSpace>) -> bool {
 impl Handler for Service {
     async fn handle(&self, call: IncomingCall) -> Result<Option<Bytes>, transport::Error> {
         // A vote may have to wait for `votes_from`; the caller may have timed out by then.
-        let called = self.call(call.method, call.body);
-        let answered = tokio::time::timeout_at(call.deadline, called).await;
+        let answered = tokio::time::timeout_at(call.deadline, self.call(call)).await;
         match answered {
             Ok(Ok(answer)) => Ok(Some(answer)),
             Ok(Err(Rejection::Refused(why))) => Ok(Some(answer::<()>(&Admission::Refused(why)))),

@@ -13,6 +13,7 @@ use openraft::{EntryPayload, RaftSnapshotBuilder};
 use super::TypeConfig;
 use super::blocking::run_blocking;
 use super::codec::WireSnapshotMeta;
+use super::epochs::store::EpochStore;
 use super::log::is_full;
 use super::snapshot::{Meta, SnapshotFile, SnapshotStore, Staged};
 use super::types::{LogId, SnapshotMeta, StoredMembership};
@@ -57,6 +58,7 @@ pub(super) struct StateMachine {
     shared: Arc<SharedStore>,
     snapshots: Arc<SnapshotStore>,
     applied: Arc<Mutex<Applied>>,
+    epochs: Arc<EpochStore>,
 }
 
 /// The last applied entry and configuration.
@@ -68,8 +70,13 @@ struct Applied {
 
 impl StateMachine {
     /// Starts from the newest snapshot; openraft then applies the entries after it.
-    pub(super) fn new(shared: Arc<SharedStore>, snapshots: Arc<SnapshotStore>) -> Self {
+    pub(super) fn new(
+        shared: Arc<SharedStore>,
+        snapshots: Arc<SnapshotStore>,
+        epochs: Arc<EpochStore>,
+    ) -> Self {
         Self {
+            epochs,
             shared,
             snapshots,
             applied: Arc::default(),
@@ -158,7 +165,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut answers = Vec::with_capacity(batch.len());
             for entry in batch {
                 let threads = self.snapshots.wants_threads();
-                answers.push(apply_one(&mut store, &mut applied, entry?, threads).await?);
+                let entry = entry?;
+                let id = entry.0.log_id;
+                self.epochs.record_applied(applied.last, id);
+                answers.push(apply_one(&mut store, &mut applied, entry, threads).await?);
+                if let Some(cluster) = store.take_restored_from() {
+                    self.epochs.record_restore(id.index, cluster);
+                }
             }
             self.shared.publish(&mut store);
             *self
@@ -211,6 +224,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             last: meta.last_log_id,
             membership: meta.last_membership.clone(),
         };
+        if let Some(last) = meta.last_log_id {
+            self.epochs.record_applied(None, last);
+        }
         let before = self.shared.load();
         self.shared.replace(&mut store);
         // Freeing a large state takes long too.

@@ -87,6 +87,8 @@ pub struct Status {
     pub matched_terms: BTreeMap<RaftId, u64>,
     /// On the leader: time since the last request that each other server has answered.
     pub contacts: BTreeMap<RaftId, Duration>,
+    /// The servers that are known to accept no entries, because their disk is full.
+    pub lacking_space: BTreeSet<RaftId>,
     /// Why Raft has stopped, if it has.
     pub failed: Option<String>,
 }
@@ -147,6 +149,7 @@ impl Status {
                 .flatten()
                 .filter_map(|(id, acked)| Some((*id, (*acked)?.elapsed())))
                 .collect(),
+            lacking_space: BTreeSet::new(),
             failed: metrics
                 .running_state
                 .as_ref()
@@ -179,6 +182,7 @@ impl Status {
             matched: BTreeMap::new(),
             matched_terms: BTreeMap::new(),
             contacts: BTreeMap::new(),
+            lacking_space: BTreeSet::new(),
             failed: None,
         }
     }

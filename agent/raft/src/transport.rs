@@ -18,7 +18,7 @@ pub use handshake::{Negotiated, accept, open};
 pub use mux::{Caller, Handler, IncomingCall, REPLACED_TIME_MAX, serve};
 pub use pool::Pool;
 pub(crate) use reconnects::Reconnects;
-pub use versions::{CURRENT, UNANNOUNCED, VersionRange, Versions};
+pub use versions::{CURRENT, IDENTIFIED_SINCE, UNANNOUNCED, VersionRange, Versions};
 
 use std::io;
 use std::net::SocketAddr;
@@ -40,6 +40,8 @@ pub enum Purpose {
     Snapshot = 4,
     /// Certificate requests of clients that have no certificate yet.
     Certify = 5,
+    /// One greeting of a server, and its answer. Since version 3.
+    Greeting = 6,
 }
 
 impl TryFrom<u8> for Purpose {
@@ -52,6 +54,7 @@ impl TryFrom<u8> for Purpose {
             3 => Ok(Purpose::Append),
             4 => Ok(Purpose::Snapshot),
             5 => Ok(Purpose::Certify),
+            6 => Ok(Purpose::Greeting),
             other => Err(Error::Protocol(format!("unknown purpose {other}"))),
         }
     }

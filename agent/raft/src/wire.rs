@@ -11,6 +11,7 @@ use openraft::raft::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::admission::Hello;
 use super::codec::{
     Error, WireLogId, WireSnapshotMeta, WireVote, decode, decode_entry, decode_entry_shared,
     encode, encode_entry,
@@ -54,6 +55,18 @@ impl Route {
             to: bytes.get_u64_le(),
         })
     }
+}
+
+/// Appends a hello to `out`, preceded by its length (`u32`). It follows the [`Route`].
+pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
+    let hello = encode(hello);
+    out.extend_from_slice(&(hello.len() as u32).to_le_bytes());
+    out.extend_from_slice(&hello);
+}
+
+/// Decodes a hello and removes it from the front of `bytes`.
+pub(super) fn take_hello(bytes: &mut Bytes) -> Result<Hello, Error> {
+    decode(&take(bytes)?)
 }
 
 /// Response to a Raft message: the result, or the reason why the message was refused.

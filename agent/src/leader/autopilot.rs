@@ -30,7 +30,8 @@ impl Stability {
             .keys()
             .map(|id| {
                 let mut server = observe(*id, status, members);
-                server.healthy = is_healthy(&server, status, config);
+                server.healthy =
+                    is_healthy(&server, status, config) && !status.lacking_space.contains(id);
                 let (healthy, since) = self.since.entry(*id).or_insert((server.healthy, unix_ms));
                 if *healthy != server.healthy {
                     (*healthy, *since) = (server.healthy, unix_ms);

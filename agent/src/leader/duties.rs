@@ -16,7 +16,7 @@ use super::catalog;
 use super::coordinates::PendingCoordinates;
 use super::expiry::Expiry;
 use super::history::{HistoryRecorder, Observed};
-use super::peers::{ForeignServer, Policy, View, foreign_servers, server_addr};
+use super::peers::{Policy, View, server_addr};
 use super::session_timers::SessionTimers;
 use super::timings::{Timings, Work};
 use crate::config::Connect;
@@ -142,8 +142,6 @@ struct LeadershipState {
     next_task: usize,
     /// Pauses of what was refused.
     backoff: Backoff,
-    /// Time of the last report of each server of another cluster.
-    reported: BTreeMap<ForeignServer, Instant>,
     /// Time since which each learner has been caught up.
     caught_up: BTreeMap<RaftId, Instant>,
     /// The change of the Raft configuration that is in progress.
@@ -167,7 +165,6 @@ impl LeadershipState {
         Self {
             next_task: 0,
             backoff: Backoff::default(),
-            reported: BTreeMap::new(),
             caught_up: BTreeMap::new(),
             server_change: ServerChange::default(),
             history: HistoryRecorder::default(),
@@ -378,7 +375,6 @@ impl Duties {
         };
         let unstable = state.unstable(&view, &policy, autopilot.server_stabilization_time);
         view.unstable = &unstable;
-        self.report_foreign_servers(foreign_servers(&view), cluster, &mut state.reported);
         state.history.observe(&Observed {
             cluster,
             status,

@@ -114,6 +114,8 @@ pub enum RemovalReason {
     Left,
     /// The same node, or one with the same name, has returned with an empty `raft/` folder and therefore a new Raft id.
     Replaced,
+    /// Its node runs as a client now.
+    Client,
     /// It has failed, and the cluster tolerates more failures without it.
     Failed,
 }
@@ -123,24 +125,12 @@ impl fmt::Display for RemovalReason {
         f.write_str(match self {
             RemovalReason::Left => "it left",
             RemovalReason::Replaced => "the node is back with an empty raft folder",
+            RemovalReason::Client => "the node runs as a client now",
             RemovalReason::Failed => {
                 "it failed, and the cluster tolerates more failures without it"
             }
         })
     }
-}
-
-/// A server of another cluster in the same gossip pool. It must never become a peer.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ForeignServer {
-    /// Node name.
-    pub name: String,
-    /// Server RPC address.
-    pub addr: SocketAddr,
-    /// The cluster it belongs to.
-    pub cluster: Uuid,
-    /// Whether it runs with `-bootstrap`.
-    pub bootstrap: bool,
 }
 
 /// A server as gossip describes it.
@@ -193,24 +183,6 @@ pub fn next_change(view: &View<'_>, policy: &Policy) -> Option<Change> {
         .or_else(|| addition(view, &servers))
 }
 
-/// Servers of other clusters in the same gossip pool, to be reported in the log.
-pub fn foreign_servers(view: &View<'_>) -> Vec<ForeignServer> {
-    view.members
-        .iter()
-        .filter(|m| m.status == Status::Alive)
-        .filter_map(|m| server(m, view.datacenter))
-        .filter_map(|s| {
-            let cluster = s.cluster.filter(|id| *id != view.cluster)?;
-            Some(ForeignServer {
-                name: s.member.name.clone(),
-                addr: s.node.addr,
-                cluster,
-                bootstrap: s.member.tags.contains_key("bootstrap"),
-            })
-        })
-        .collect()
-}
-
 fn removal_of_left(view: &View<'_>, servers: &[Server<'_>]) -> Option<Change> {
     view.peers
         .iter()
@@ -223,6 +195,8 @@ fn removal_of_left(view: &View<'_>, servers: &[Server<'_>]) -> Option<Change> {
                 s.raft_id == id && matches!(s.member.status, Status::Left | Status::Leaving)
             }) {
                 RemovalReason::Left
+            } else if runs_as_client(view, node) && !is_alive(view, servers, id) {
+                RemovalReason::Client
             } else {
                 return None;
             };
@@ -232,6 +206,12 @@ fn removal_of_left(view: &View<'_>, servers: &[Server<'_>]) -> Option<Change> {
                 reason,
             })
         })
+}
+
+/// Whether a peer's node was started again without `-server`, whatever has become of it since.
+fn runs_as_client(view: &View<'_>, peer: &PeerNode) -> bool {
+    let member = view.members.iter().find(|m| m.id == peer.node_id);
+    member.is_some_and(|member| member.tags.get("role") == Some("node"))
 }
 
 /// Whether a server that is alive replaces peer `id`: it is the same node with another Raft id, or it has the name of a

@@ -114,7 +114,8 @@ impl Formation {
     }
 
     fn report_existing(&self, cluster: Uuid, seen_on: &str) {
-        if self.config.bootstrap == Bootstrap::Never {
+        // With `-bootstrap-expect` that is the usual course: another server has formed the cluster.
+        if self.config.bootstrap != Bootstrap::Alone {
             tracing::info!(target: "consul", "waiting to be added to cluster {cluster}, seen on {seen_on}");
         } else {
             tracing::error!(

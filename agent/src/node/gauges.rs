@@ -3,6 +3,7 @@
 use super::{Node, Server};
 use crate::leader::peers::server_addr;
 use agent_gossip::Status;
+use agent_types::alarm::AlarmKind;
 
 /// Name of a gauge without the prefix `consul.`, and its value.
 pub type Gauge = (&'static str, f64);
@@ -17,6 +18,11 @@ impl Node {
             ("members.servers", servers.len() as f64),
             ("members.clients", clients.len() as f64),
         ];
+        let alarms = self.alarms();
+        gauges.extend(AlarmKind::ALL.map(|kind| {
+            let count = alarms.iter().filter(|alarm| alarm.kind == kind).count();
+            (alarm_gauge(kind), count as f64)
+        }));
         if let Some(ends) = self.tls().certificate_ends() {
             let now = self.inner.env.clock.unix_ms() as f64 / 1000.0;
             gauges.push(("agent.tls.cert.expiry", (ends as f64 - now).trunc()));
@@ -25,6 +31,15 @@ impl Node {
             gauges.extend(server.gauges(self));
         }
         gauges
+    }
+}
+
+fn alarm_gauge(kind: AlarmKind) -> &'static str {
+    match kind {
+        AlarmKind::DivergedHistory => "alarms.diverged_history",
+        AlarmKind::StateMismatch => "alarms.state_mismatch",
+        AlarmKind::DuplicateIdentity => "alarms.duplicate_identity",
+        AlarmKind::ForeignCluster => "alarms.foreign_cluster",
     }
 }
 

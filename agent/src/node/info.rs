@@ -7,6 +7,7 @@ use super::{Node, Server};
 use crate::config::Bootstrap;
 use crate::formats;
 use crate::leader::peers::server_addr;
+use agent_types::alarm;
 
 type Block = BTreeMap<String, String>;
 
@@ -89,6 +90,12 @@ pub(super) fn info(node: &Node) -> BTreeMap<String, Block> {
             ("server", "false".to_owned()),
         ]),
     };
+    let alarms = node.alarms();
+    if !alarms.is_empty() {
+        // Not in Consul. The operator shows them in the status.
+        let alarms = alarms.iter().map(|one| (one.info_key(), one.to_string()));
+        blocks.insert(alarm::INFO_BLOCK.to_owned(), alarms.collect());
+    }
     let incompatible = node.incompatible_members();
     if !incompatible.is_empty() {
         // Not in Consul.

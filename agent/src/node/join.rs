@@ -98,6 +98,13 @@ impl Node {
             self.first_join_round(Pool::Lan, &config.retry_join)
         );
         log_rejoined(remembered);
+        // A copy that stayed would take the original's place at its next restart.
+        if let Some(refusal) = self
+            .refusal_as_copy()
+            .filter(|_| !self.has_company(Pool::Lan))
+        {
+            return self.fail(refusal.to_string());
+        }
         // Of the addresses of `-join`, one must have answered before this server may form a cluster.
         let has_answer = remembered > 0 || joined.others > 0 || joined.own;
         let must_wait = config.join_before_bootstrap && !config.retry_join.is_empty();

@@ -220,7 +220,9 @@ async fn connection(
             tls.report_expired(from, &from.to_string(), &e);
             transport::Error::Protocol(format!("no TLS handshake: {e}"))
         })?;
-        let (connection, purpose) = transport::accept(stream, versions).await?;
+        let server = calls.node.inner.server.as_ref();
+        let cluster = server.and_then(|server| server.consensus.identity().cluster());
+        let (connection, purpose) = transport::accept(stream, versions, cluster).await?;
         Ok((connection, purpose, peer))
     };
     let (connection, purpose, peer) = tokio::time::timeout(handshake_timeout, handshake)
@@ -255,6 +257,7 @@ async fn connection(
             served.map_or(Ok(()), |served| served.unwrap_or(Ok(())))
         }
         Purpose::Raft => transport::serve(connection, service.clone(), outdated).await,
+        Purpose::Greeting => service.serve_greeting(connection).await,
         Purpose::Append => unless_replaced(service.serve_append(connection), outdated).await,
         Purpose::Snapshot => unless_replaced(service.serve_snapshot(connection), outdated).await,
     }

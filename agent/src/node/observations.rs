@@ -6,13 +6,14 @@ use std::time::Duration;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::{Consistency, Error, Node, RaftServer, ReadOptions};
+use super::{Consistency, Error, Node, Obstacle, RaftServer, ReadOptions};
 use crate::leader::autopilot::ClusterHealth;
 use crate::leader::{SUPPORTS_HISTORY, all_servers_support};
 use crate::tls::expiry::CertificateFile;
 use agent_client::tls::pem::Validity;
 use agent_gossip::Member;
 use agent_state::{Answer, CaRoot, HistoryEntry, Query};
+use agent_types::alarm::Alarm;
 
 /// Timeout of each question to other servers. The overview asks again after as long.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,6 +39,10 @@ pub struct ClusterObservations {
     pub automatic_certificate: Option<Validity>,
     /// Why this server has no room on its disk, if it has none.
     pub disk_full: Option<String>,
+    /// This agent's alarms.
+    pub alarms: Vec<Alarm>,
+    /// Why this server has no leader, if it knows.
+    pub obstacle: Option<Obstacle>,
 }
 
 impl Node {
@@ -82,6 +87,8 @@ impl Node {
             ..ClusterObservations::default()
         };
         if node.remote_datacenter.is_none() {
+            observations.alarms = node.alarms();
+            observations.obstacle = node.leadership_obstacle();
             let tls = node.tls();
             observations.certificates = tls.certificate_files();
             observations.automatic_certificate = tls.automatic_certificate();

@@ -15,7 +15,10 @@ pub(super) fn not_ready(node: &Node) -> Option<String> {
         Phase::Failed(why) => return Some(why.clone()),
     }
     match &node.inner.server {
-        Some(server) => server_not_ready(server),
+        Some(server) => server_not_ready(server).map(|why| match node.leadership_obstacle() {
+            Some(obstacle) => format!("{why}. {}", obstacle.what),
+            None => why,
+        }),
         None => {
             let servers = node.members().iter().any(|m| server_addr(m).is_some());
             if !servers {
@@ -49,8 +52,12 @@ fn server_not_ready(server: &Server) -> Option<String> {
         };
         return Some(format!("no contact with {lost}"));
     }
+    if server.consensus.leader_has_lost_quorum() {
+        return Some("the leader has no contact with a quorum".to_owned());
+    }
+    let committed = status.cluster_commit_index.max(status.commit_index);
     behind(
-        status.cluster_commit_index.max(status.commit_index),
+        committed.max(server.consensus.known_commit_index()),
         status.applied_index,
     )
 }

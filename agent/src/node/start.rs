@@ -106,6 +106,8 @@ pub(super) async fn start_speaking(
     let serf = config.data_dir.join("serf");
     create_folder(&env, &serf)?;
     let node_id = node_id(&env, &config)?;
+    let pool = gossip_settings(&config, node_id, tags(&config, node_id));
+    agent_gossip::check_not_running(&env, &pool).await?;
     let local = Local::new(env.clone(), super::local::settings(&config, node_id));
     local.open(&config.services, &config.checks).await?;
     let addresses: AddressBook = Arc::new(ArcSwap::from_pointee(BTreeMap::new()));
@@ -181,6 +183,7 @@ pub(super) async fn start_speaking(
     pools.extend(node.inner.wan.as_ref().map(|wan| wan.gossip.clone()));
     let announced = move |address| versions::announced(&pools, address);
     node.inner.versions.set_lookup(announced);
+    node.check_clusters_of_servers();
     node.reload_tokens(&node.config().acl.tokens);
     if let Some(wan) = &node.inner.wan {
         let (gossip, own) = (wan.gossip.clone(), node.config().datacenter.clone());
@@ -228,6 +231,7 @@ pub(super) async fn start_speaking(
         );
     }
     node.spawn(node.clone().warn_of_expiry());
+    node.spawn(node.clone().watch_alarms());
     if node.config().auto_encrypt.tls {
         node.spawn(node.clone().without_rate_limits().renew_own_certificate());
     }
@@ -263,7 +267,9 @@ impl Node {
             Handle::current(),
         );
         self.abort_on_shutdown(self.inner.raft_runtime.spawn(serve));
-        self.spawn(follow_cluster(gossip.clone(), server.consensus.clone()));
+        self.offer_summary(server);
+        self.spawn(self.clone().publish_cluster());
+        self.spawn(self.clone().watch_leadership());
         let formation = Formation {
             env: env.clone(),
             config: config.clone(),
@@ -542,24 +548,6 @@ fn tags(config: &Config, node_id: Uuid) -> Tags {
         Bootstrap::Never => {}
     }
     tags
-}
-
-/// Publishes the id of this server's cluster in its gossip tags, as soon as it belongs to one.
-async fn follow_cluster(gossip: Gossip, consensus: Consensus) {
-    let mut cluster = consensus.identity().watch_cluster();
-    loop {
-        let now = *cluster.borrow_and_update();
-        let mut tags = gossip.local().tags.clone();
-        if let Some(id) = now.map(|id| id.to_string())
-            && tags.get("cluster") != Some(&id)
-        {
-            tags.insert("cluster", id);
-            gossip.set_tags(tags).await;
-        }
-        if cluster.changed().await.is_err() {
-            return;
-        }
-    }
 }
 
 #[cfg(test)]

@@ -374,7 +374,7 @@ async fn each_attempt_gets_the_remaining_time() {
     let handler = leaderless.clone();
     let serving = tokio::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
-        let accepted = transport::accept(Box::new(stream), transport::CURRENT).await;
+        let accepted = transport::accept(Box::new(stream), transport::CURRENT, None).await;
         let (connection, _) = accepted.unwrap();
         transport::serve(connection, handler, std::future::pending()).await
     });

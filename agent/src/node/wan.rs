@@ -1,7 +1,7 @@
 //! The WAN pool of the servers of all datacenters: its members, and how servers join it.
 //!
-//! It has its own port, and nothing of it reaches Raft: its members' tags contain neither a Raft id nor a cluster id,
-//! and the leader's duties use the LAN pool only.
+//! It has its own port, and nothing of it reaches Raft: its members' tags contain no Raft id, and the
+//! leader's duties use the LAN pool only.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,6 +17,7 @@ use crate::leader::peers::server_addr;
 use crate::rate::Operation;
 use crate::rpc::{Answer, Datacenter, Request};
 use agent_env::Env;
+use agent_gossip::affiliation::{CLUSTER, MEMBER_OF};
 use agent_gossip::{self, Gossip, JoinError, Member, Status, Tags};
 
 mod routing_table;
@@ -85,12 +86,13 @@ fn settings(config: &Config, id: Uuid, tags: &Tags) -> Option<agent_gossip::Sett
     let times = config.wan.gossip;
     // Tags that concern Raft stay within the datacenter.
     let local = ["raft_id", "cluster", "bootstrap", "expect"];
+    let cluster = tags.get(CLUSTER).map(|id| (MEMBER_OF, id));
     let tags = tags.iter().filter(|(name, _)| !local.contains(name));
     let name = wan_name(&config.node_name, &config.datacenter);
     let snapshot = config.data_dir.join("serf/remote.snapshot");
     Some(agent_gossip::Settings {
         advertise,
-        tags: tags.collect(),
+        tags: tags.chain(cluster).collect(),
         rejoin_after_leave: config.rejoin_after_leave,
         probe_interval: times.probe_interval,
         probe_timeout: times.probe_timeout,

@@ -91,6 +91,8 @@ pub const FORMATS: [(&str, u8); 2] = [
 pub struct Store {
     tables: Tables,
     changed_topics: ChangedTopics,
+    /// Not part of the state: see [`Store::take_restored_from`].
+    restored_from: Option<Uuid>,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -135,6 +137,8 @@ struct Change<'a> {
     changed_topics: &'a mut ChangedTopics,
     /// Services (lower case) whose mesh membership may have changed, and with it their virtual IP.
     mesh: BTreeSet<Arc<str>>,
+    /// The cluster whose snapshot the command has restored.
+    restored_from: Option<Uuid>,
 }
 
 /// The indexes of a query's result. `changed` is never above `shown`.
@@ -163,12 +167,20 @@ impl Store {
             unix_ms: stamped.unix_ms,
             changed_topics: &mut self.changed_topics,
             mesh: BTreeSet::new(),
+            restored_from: None,
         };
         self.tables.drop_abandoned_restore(stamped.unix_ms);
         let outcome = self.tables.apply(&mut change, &stamped.command);
         self.tables.update_virtual_ips(&mut change);
+        self.restored_from = change.restored_from;
         self.advance(index);
         outcome
+    }
+
+    /// The other cluster whose snapshot the last command has restored, if it has.
+    pub fn take_restored_from(&mut self) -> Option<Uuid> {
+        let source = self.restored_from.take();
+        source.filter(|source| Some(*source) != self.cluster_id())
     }
 
     /// Records a log entry without a command: a membership change or the blank entry of a new leader.
@@ -385,6 +397,7 @@ impl StoreDecoder {
     pub fn finish(self, keys: KeyTable) -> Result<Store, DecodeError> {
         Ok(Store {
             tables: self.0.finish(keys.0)?,
+            restored_from: None,
             changed_topics: ChangedTopics::everything(),
         })
     }

@@ -3,6 +3,7 @@ use openraft::entry::RaftEntry as _;
 use uuid::Uuid;
 
 use super::*;
+use crate::epochs::store::EpochStore;
 use crate::transport::fake_net::{FakeNet, Server};
 use crate::types::{Entry, LogId};
 use agent_env::{MemoryDisk, SeededRandom, SystemClock};
@@ -97,7 +98,9 @@ fn peer(net: Arc<FakeNet>) -> Peer {
     };
     let identity = Identity::open(&env, "/".as_ref(), false).unwrap();
     identity.adopt(Uuid::from_u128(1)).unwrap();
+    let epochs = EpochStore::open(env.disk.clone(), "/".as_ref(), false).unwrap();
     let shared = Arc::new(Shared {
+        gate: Gate::new(1, Arc::new(epochs)),
         identity: Arc::new(identity),
         addresses: AddressBook::default(),
         versions: Arc::default(),

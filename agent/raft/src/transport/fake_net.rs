@@ -8,11 +8,15 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::io::{AsyncReadExt as _, DuplexStream};
+use uuid::Uuid;
 
-use super::{VersionRange, accept, read_frame, write_frame};
+use super::{CURRENT, VersionRange, accept, read_frame, write_frame};
 use crate::network::answer;
 use crate::wire::Admission;
 use agent_env::{BoxStream, Datagrams, Listener, Net};
+
+/// The cluster of the server.
+pub(crate) const CLUSTER: Uuid = Uuid::from_u128(1);
 
 /// What a server does with connections.
 #[derive(Debug, Clone, Copy)]
@@ -53,8 +57,9 @@ impl FakeNet {
     }
 }
 
-async fn admit(mut leader: DuplexStream) -> io::Result<()> {
-    leader.read_exact(&mut [0; 5]).await?;
+async fn admit(leader: DuplexStream) -> io::Result<()> {
+    let accepted = accept(Box::new(leader), CURRENT, Some(CLUSTER)).await;
+    let mut leader = accepted.map_err(io::Error::other)?.0.stream;
     read_frame(&mut leader).await?;
     let admitted = answer(&Admission::Admitted(()));
     write_frame(&mut leader, &[&admitted]).await?;
@@ -82,7 +87,7 @@ impl Net for FakeNet {
                     tokio::spawn(admit(far));
                 }
                 Server::Speaking(versions) => {
-                    tokio::spawn(accept(Box::new(far), versions));
+                    tokio::spawn(accept(Box::new(far), versions, Some(CLUSTER)));
                 }
             }
             Ok(Box::new(near) as BoxStream)

@@ -1,22 +1,21 @@
 //! The start of a connection: five bytes that name the protocol, its version and the purpose of the connection.
 //!
-//! A server that does not speak the version closes the connection. Since version 3 it sends the version back before
-//! anything else if it does. So nothing has been sent yet when a version is refused, and another one can be tried.
+//! A server that does not speak the version closes the connection. Since version 3 it sends the version and the id
+//! of its cluster before anything else if it does. So nothing has been sent yet when a version is refused, or when the
+//! address now belongs to a server of another cluster (safety rule 10).
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use uuid::Uuid;
 
-use super::{Error, Purpose, VersionRange, Versions};
+use super::{Error, IDENTIFIED_SINCE, Purpose, VersionRange, Versions};
 use agent_env::{BoxStream, Net};
 
 /// First bytes of every connection, before the version.
 const MAGIC: [u8; 3] = *b"ccr";
-
-/// First version that a server confirms.
-const CONFIRMED_SINCE: u8 = 3;
 
 /// An open connection, and the version that both sides speak on it.
 pub struct Negotiated {
@@ -39,15 +38,25 @@ pub async fn open(
 ) -> Result<Negotiated, Error> {
     let (own, candidates) = (versions.own(), versions.candidates(address)?);
     let connect = async {
-        for version in candidates {
+        let is_possible =
+            |version: &u8| purpose != Purpose::Greeting || *version >= IDENTIFIED_SINCE;
+        for version in candidates.filter(is_possible) {
             let mut stream = net.connect(address).await?;
             let [a, b, c] = MAGIC;
             let preamble = [a, b, c, version, purpose as u8];
             stream.write_all(&preamble).await?;
             stream.flush().await?;
-            if version < CONFIRMED_SINCE || is_confirmed(&mut stream).await? {
-                return io::Result::Ok(Negotiated { stream, version });
+            if version >= IDENTIFIED_SINCE {
+                if !is_confirmed(&mut stream).await? {
+                    continue;
+                }
+                let cluster = Uuid::from_u128(stream.read_u128().await?);
+                // Raft's messages name their cluster, and the receiver reports a wrong one.
+                if matches!(purpose, Purpose::Call | Purpose::Certify) {
+                    check_cluster(cluster, versions.expected_cluster(address))?;
+                }
             }
+            return io::Result::Ok(Negotiated { stream, version });
         }
         Err(io::Error::new(
             io::ErrorKind::ConnectionReset,
@@ -71,13 +80,25 @@ async fn is_confirmed(stream: &mut BoxStream) -> io::Result<bool> {
     }
 }
 
-/// Reads the start of an accepted connection, and confirms its version. Has no timeout; callers must set one.
+/// Checks the cluster that a server names: nil while it belongs to none.
+fn check_cluster(found: Uuid, expected: Option<Uuid>) -> io::Result<()> {
+    match expected {
+        Some(expected) if !found.is_nil() && found != expected => Err(io::Error::other(format!(
+            "the server there belongs to cluster {found}, not to {expected}"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Reads the start of an accepted connection, and answers with its version and this server's `cluster`. Has no timeout;
+/// callers must set one.
 ///
 /// # Errors
 /// [`Error::Version`] for a version that is not among `own`. The connection must be closed after any error.
 pub async fn accept(
     mut stream: BoxStream,
     own: VersionRange,
+    cluster: Option<Uuid>,
 ) -> Result<(Negotiated, Purpose), Error> {
     let mut preamble = [0; 5];
     let read = stream.read_exact(&mut preamble).await;
@@ -91,8 +112,9 @@ pub async fn accept(
         return Err(Error::Version { found, own });
     }
     let purpose = Purpose::try_from(purpose)?;
-    if version >= CONFIRMED_SINCE {
-        stream.write_u8(version).await.map_err(Error::Lost)?;
+    if version >= IDENTIFIED_SINCE {
+        let answer = [&[version][..], cluster.unwrap_or_default().as_bytes()].concat();
+        stream.write_all(&answer).await.map_err(Error::Lost)?;
         stream.flush().await.map_err(Error::Lost)?;
     }
     Ok((Negotiated { stream, version }, purpose))
@@ -103,7 +125,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::transport::fake_net::{FakeNet, Server};
+    use crate::transport::CURRENT;
+    use crate::transport::fake_net::{CLUSTER, FakeNet, Server};
 
     const SERVER: SocketAddr =
         SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
@@ -141,6 +164,17 @@ mod tests {
             // The same with a server that gossip does not know yet.
             let (version, _) = connect(own, None, theirs).await;
             assert_eq!(version.unwrap(), expected, "{own} {theirs}");
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_is_sent_to_a_server_of_another_cluster() {
+        let net = FakeNet::new(Server::Speaking(CURRENT), Duration::ZERO);
+        for (expected, is_refused) in [(CLUSTER, false), (Uuid::max(), true)] {
+            let versions = Versions::default();
+            versions.set_cluster_lookup(move |_| Some(expected));
+            let opened = open(&net, SERVER, Purpose::Call, &versions, Duration::MAX).await;
+            assert_eq!(opened.is_err_and(|error| error.never_sent()), is_refused);
         }
     }
 

@@ -530,7 +530,7 @@ mod tests {
         let (handled, mut count) = watch::channel(0);
         let server = async {
             let (stream, _) = listener.accept().await.unwrap();
-            let (connection, _) = accept(stream, CURRENT).await.unwrap();
+            let (connection, _) = accept(stream, CURRENT, None).await.unwrap();
             serve(connection, Arc::new(Endless(handled)), pending()).await
         };
         let client = async {

@@ -5,21 +5,28 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::OnceLock;
 
+use uuid::Uuid;
+
 use super::Error;
 pub use agent_types::formats::VersionRange;
 
 /// The versions of this program. `docs/contributing.md` describes how a release changes them.
-pub const CURRENT: VersionRange = VersionRange::new(2, 2);
+pub const CURRENT: VersionRange = VersionRange::new(2, 3);
+
+/// First version in which a server names its cluster, and Raft's messages name the process that sends them.
+pub const IDENTIFIED_SINCE: u8 = 3;
 
 /// The versions of an agent that announces none, as those of release 0.1.0.
 pub const UNANNOUNCED: VersionRange = VersionRange::new(2, 2);
 
-type Lookup = Box<dyn Fn(SocketAddr) -> Option<VersionRange> + Send + Sync>;
+type Lookup<T> = Box<dyn Fn(SocketAddr) -> Option<T> + Send + Sync>;
 
-/// The versions that this agent speaks, and those that servers announce.
+/// What the start of a connection needs: the versions that this agent speaks, those that servers announce, and the
+/// cluster that each server must belong to.
 pub struct Versions {
     own: VersionRange,
-    announced: OnceLock<Lookup>,
+    announced: OnceLock<Lookup<VersionRange>>,
+    clusters: OnceLock<Lookup<Uuid>>,
 }
 
 impl Default for Versions {
@@ -34,6 +41,7 @@ impl Versions {
         Self {
             own,
             announced: OnceLock::new(),
+            clusters: OnceLock::new(),
         }
     }
 
@@ -48,6 +56,31 @@ impl Versions {
         lookup: impl Fn(SocketAddr) -> Option<VersionRange> + Send + Sync + 'static,
     ) {
         let _ = self.announced.set(Box::new(lookup));
+    }
+
+    /// Sets how to find out which cluster the server at an address must belong to. Only the first call has an effect.
+    pub fn set_cluster_lookup(
+        &self,
+        lookup: impl Fn(SocketAddr) -> Option<Uuid> + Send + Sync + 'static,
+    ) {
+        let _ = self.clusters.set(Box::new(lookup));
+    }
+
+    /// The cluster that the server at `address` must belong to; `None` if any will do.
+    pub(super) fn expected_cluster(&self, address: SocketAddr) -> Option<Uuid> {
+        self.clusters.get()?(address)
+    }
+
+    /// Whether the server at `address` announces `version` or a later one that this agent speaks, too.
+    pub(crate) fn both_speak(&self, address: SocketAddr, version: u8) -> bool {
+        let announced = self.announced.get().and_then(|lookup| lookup(address));
+        announced.and_then(|theirs| self.own.highest_common(theirs)) >= Some(version)
+    }
+
+    /// Whether `version` or a later one is worth trying with the server at `address`.
+    pub(crate) fn may_speak(&self, address: SocketAddr, version: u8) -> bool {
+        let candidates = self.candidates(address);
+        candidates.is_ok_and(|mut candidates| candidates.next() >= Some(version))
     }
 
     /// The versions to connect with to a server, the best first. The later ones are for a server that is not known yet,

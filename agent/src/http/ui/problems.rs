@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::cluster::{last_contact, member, quorum};
-use crate::bootstrap::cluster_of;
 use crate::leader::autopilot::ServerHealth;
-use crate::leader::peers::server_addr;
 use crate::node::ClusterObservations;
 use crate::tls::expiry::{date, is_due};
 use agent_client::tls::pem::Validity;
-use agent_gossip::{Member, Status};
+use agent_gossip::Status;
+use agent_types::alarm::Alarm;
 
 /// Most names in a list. More are counted.
 const NAMES_MAX: usize = 5;
@@ -61,7 +60,7 @@ pub(super) fn problems(
     let mut found = Vec::new();
     found.extend(no_leader(observed, servers));
     found.extend(observed.disk_full.as_deref().map(full_disk));
-    found.extend(foreign_servers(observed));
+    found.extend(observed.alarms.iter().map(alarm));
     found.extend(unhealthy_servers(servers));
     found.extend(failure_tolerance(observed, servers));
     found.extend(bootstrap_flags(observed, servers));
@@ -96,7 +95,10 @@ fn no_leader(observed: &ClusterObservations, servers: &[ServerHealth]) -> Option
             "Start the servers that `agent members` shows as failed; if they are lost for good, recover from the lost quorum with `raft/peers.json`.",
         )
     };
-    Some(Problem::critical(what, remedy))
+    Some(match &observed.obstacle {
+        Some(obstacle) => Problem::critical(format!("{what} {}", obstacle.what), obstacle.remedy),
+        None => Problem::critical(what, remedy),
+    })
 }
 
 fn full_disk(why: &str) -> Problem {
@@ -106,25 +108,11 @@ fn full_disk(why: &str) -> Problem {
     )
 }
 
-/// Servers in the gossip pool that belong to another cluster.
-fn foreign_servers(observed: &ClusterObservations) -> Vec<Problem> {
-    let Some(own) = observed.cluster_id else {
-        return Vec::new();
-    };
-    let alive = observed.members.iter();
-    let alive = alive.filter(|member| member.status == Status::Alive);
-    let foreign = alive.filter(|member| cluster_of(member).is_some_and(|cluster| cluster != own));
-    let problem = |member: &Member| {
-        let address = server_addr(member).unwrap_or(member.addr);
-        Problem::critical(
-            format!(
-                "Member {} ({address}) belongs to another cluster.",
-                member.name
-            ),
-            "Decide which cluster is right; on each server of the other one: stop it, move `raft/` aside, start it without `-bootstrap`, and run `agent join ADDRESS`.",
-        )
-    };
-    foreign.map(|member| problem(member)).collect()
+fn alarm(alarm: &Alarm) -> Problem {
+    match alarm.kind.is_critical() {
+        true => Problem::critical(&alarm.what, &alarm.remedy),
+        false => Problem::warning(&alarm.what, &alarm.remedy),
+    }
 }
 
 fn unhealthy_servers(servers: &[ServerHealth]) -> Vec<Problem> {

@@ -1,18 +1,11 @@
-//! Changes of the Raft configuration, and reports of servers that belong to another cluster.
-
-use std::collections::BTreeMap;
-use std::time::Duration;
+//! Changes of the Raft configuration.
 
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use super::{Duties, LeadershipState};
 use crate::leader::backoff::Subject;
-use crate::leader::peers::{Change, ForeignServer, Policy, View, next_change};
+use crate::leader::peers::{Change, Policy, View, next_change};
 use agent_raft::Consensus;
-
-/// Interval at which the log repeats the report of a server of another cluster.
-const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Duties {
     /// Starts the next change of the Raft configuration, unless one is in progress. Returns whether it started one.
@@ -46,43 +39,6 @@ impl Duties {
         let change = apply(self.consensus.clone(), change);
         state.server_change.start(subject, change);
         true
-    }
-
-    pub(super) fn report_foreign_servers(
-        &self,
-        found: Vec<ForeignServer>,
-        own: Uuid,
-        reported: &mut BTreeMap<ForeignServer, Instant>,
-    ) {
-        reported.retain(|server, _| found.contains(server));
-        let now = Instant::now();
-        for server in found {
-            if reported
-                .get(&server)
-                .is_some_and(|at| now.duration_since(*at) < REPORT_INTERVAL)
-            {
-                continue;
-            }
-            let ForeignServer {
-                name,
-                addr,
-                cluster,
-                bootstrap,
-            } = &server;
-            if *bootstrap && self.bootstrap {
-                tracing::error!(
-                    target: "consul",
-                    "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer.: \
-                     node_to_add={name} other={}", self.name
-                );
-            }
-            tracing::error!(
-                target: "consul",
-                "Member {name} ({addr}) belongs to another cluster, not adding Raft peer: its_cluster={cluster} \
-                 own_cluster={own}; to take it in, stop it, move its raft folder aside, start it without -bootstrap, join"
-            );
-            reported.insert(server, now);
-        }
     }
 }
 

@@ -141,15 +141,22 @@ fn a_server_of_another_cluster_is_reported_and_never_added() {
     let other = Uuid::from_u128(9);
     cluster.gossip(2, 2, Some(other));
     assert_eq!(cluster.next(), None);
-    let foreign_servers = foreign_servers(&cluster.view());
-    assert_eq!(
-        (foreign_servers[0].name.as_str(), foreign_servers[0].cluster),
-        ("s2", other)
-    );
     // A learner that turns out to belong to another cluster is not promoted.
     cluster.peers.insert(2, node(2));
     cluster.matched.insert(2, 1000);
     assert_eq!(cluster.next(), None);
+}
+
+#[test]
+fn a_server_that_is_back_as_a_client_is_removed() {
+    let mut cluster = Cluster::of(3);
+    Arc::make_mut(&mut cluster.members[1]).tags = Tags::from([("role", "node"), ("dc", "dc1")]);
+    let removal = Change::Remove {
+        id: 2,
+        node: node(2),
+        reason: RemovalReason::Client,
+    };
+    assert_eq!(cluster.next(), Some(removal));
 }
 
 #[test]

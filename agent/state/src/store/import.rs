@@ -111,6 +111,7 @@ impl Store {
         };
         let mut store = Store {
             tables,
+            restored_from: None,
             changed_topics: ChangedTopics::everything(),
         };
         let begin = Stamped {

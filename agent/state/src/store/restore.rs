@@ -134,7 +134,7 @@ impl Tables {
             kv,
             catalog,
             sessions,
-            cluster_id: _,
+            cluster_id: source,
             autopilot,
             prepared,
             coordinates,
@@ -149,6 +149,7 @@ impl Tables {
             staging: _,
             last_index: _,
         } = saved;
+        change.restored_from = source.map(|(id, _)| id);
         let entries = kv.entries.iter().map(|entry| {
             let meta = entry.meta();
             entry.with_meta(KvMeta {

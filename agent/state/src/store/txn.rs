@@ -184,6 +184,7 @@ impl Tables {
             unix_ms: 0,
             changed_topics: &mut ChangedTopics::default(),
             mesh: BTreeSet::new(),
+            restored_from: None,
         };
         let (results, errors) = run(ops, |op, results| clone.operate(&mut change, op, results));
         if errors.is_empty() {

@@ -5,14 +5,25 @@ use uuid::Uuid;
 
 use super::*;
 use crate::leader::autopilot::ClusterHealth;
+use crate::node::Obstacle;
 use crate::tls::expiry::CertificateFile;
-use agent_gossip::Tags;
+use agent_gossip::{Member, Tags};
 use agent_state::CaRoot;
+use agent_types::alarm::AlarmKind;
 
 const OWN: Uuid = Uuid::from_u128(500);
 const DAY: i64 = 86_400;
 /// Today.
 const NOW: i64 = 1000 * DAY;
+
+fn alarm_of(kind: AlarmKind) -> Alarm {
+    Alarm {
+        kind,
+        node: "s9".to_owned(),
+        what: "It was found.".to_owned(),
+        remedy: "Do this.".to_owned(),
+    }
+}
 
 /// A cluster that tests damage.
 struct Cluster {
@@ -108,7 +119,9 @@ fn each_problem_has_a_remedy() {
         (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Failed); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`raft/peers.json`"),
         (|c| { c.without_leader(); c.servers.clear(); }, Critical, "reaches no server that belongs to a cluster", "`agent join ADDRESS`"),
         (|c| c.observed.disk_full = Some("4096 bytes left".to_owned()), Critical, "is full, so it takes no writes and does not lead: 4096 bytes left.", "Free space"),
-        (|c| c.observed.members.push(Arc::new(member_of(9, &[("cluster", &Uuid::from_u128(7).to_string())]))), Critical, "Member s9 (127.0.0.9:8300) belongs to another cluster.", "move `raft/` aside"),
+        (|c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)), Critical, "It was found.", "Do this."),
+        (|c| c.observed.alarms.push(alarm_of(AlarmKind::ForeignCluster)), Warning, "It was found.", "Do this."),
+        (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle { what: "s4 is missing.".to_owned(), remedy: "Start it." }); }, Critical, "are alive. s4 is missing.", "Start it."),
         (|c| c.lose(2, Status::Failed), Warning, "Server s2 has failed", "`agent force-leave s2`"),
         (|c| c.lose(2, Status::Left), Warning, "Server s2 is in the Raft configuration, but not in the gossip pool.", "remove-peer -address=127.0.0.2:8300`"),
         (|c| { c.servers[2].healthy = false; c.servers[2].last_index = 500; }, Warning, "Server s3 is not healthy: it last answered the leader 2ms ago, and is 400 log entries behind.", "`refused a snapshot`"),

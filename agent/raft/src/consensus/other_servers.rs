@@ -1,0 +1,62 @@
+//! What this server has learnt from greeting the others: their histories, and who reaches whom.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use super::Consensus;
+use crate::RaftId;
+use crate::admission::{Divergence, Ineligible};
+use crate::log::LogReader;
+use crate::network::Shared as Network;
+
+impl Consensus {
+    /// The servers with another history that this one is in contact with.
+    pub fn divergences(&self) -> Vec<Divergence> {
+        self.network.gate.divergences()
+    }
+
+    /// Compares the history with that of a second process with the Raft id `id`, for [`Self::divergences`].
+    pub async fn greet_copy(&self, id: RaftId, address: SocketAddr) {
+        self.greeter.greet_copy(id, address).await;
+    }
+
+    /// Why this server would not ask for votes now, if so.
+    pub fn ineligible(&self) -> Option<Ineligible> {
+        ineligible(&self.network, &self.reader)
+    }
+
+    /// The last index that any server of this history is known to have committed; 0 for none.
+    pub fn known_commit_index(&self) -> u64 {
+        let last = self.network.gate.epochs.lock().last_committed();
+        last.map_or(0, |id| id.index)
+    }
+
+    /// Whether the leader that this server follows says that it has lost its quorum.
+    pub fn leader_has_lost_quorum(&self) -> bool {
+        self.leader()
+            .is_some_and(|leader| self.greeter.has_lost_quorum(leader))
+    }
+
+    /// The servers that this one reaches, but that cannot connect to its server port.
+    pub fn blocked_servers(&self) -> BTreeSet<RaftId> {
+        self.greeter.blocked()
+    }
+
+    /// The other cluster whose snapshot this one restored last.
+    pub fn restored_from(&self) -> Option<Uuid> {
+        self.network.gate.epochs.lock().restored_from()
+    }
+
+    /// Watches for changes of the history, among them those of [`Self::restored_from`].
+    pub fn watch_history(&self) -> watch::Receiver<()> {
+        self.network.gate.epochs.watch()
+    }
+}
+
+pub(super) fn ineligible(network: &Network, log: &LogReader) -> Option<Ineligible> {
+    let last = log.last().map(Into::into);
+    network.gate.check_own_candidacy(last).err()
+}

@@ -1,0 +1,213 @@
+//! Epochs: what a server knows about the history of its cluster, in a form that two servers can compare. Pure.
+//!
+//! Every statement here stays true for as long as the cluster has one history: who led a term, and which indexes were
+//! committed in it. So the lists of two servers can be merged, however incomplete they are, unless the history has
+//! forked. `docs/internals/identity.md` has the argument.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::codec::WireLogId;
+
+pub(super) mod store;
+
+/// Most terms in a list. Older ones are dropped, and a fork before them is left to the comparison of states.
+const EPOCHS_MAX: usize = 256;
+
+/// What a recovery adds to the term: more than the old voters can have used without the recovered server, so that no log
+/// id stands for two entries.
+pub(super) const RECOVERY_TERMS: u64 = 1000;
+
+/// Random number that a process draws at its start.
+pub(super) type Incarnation = u64;
+
+/// What is known of one term.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Epoch {
+    /// The process that led it. Unknown for leaders of release 0.2.0 and earlier.
+    leader: Option<Incarnation>,
+    /// Lowest and highest index that is known to be committed with this term.
+    committed: Option<(u64, u64)>,
+}
+
+/// What a server knows about the history of its cluster, whether or not its own log has these entries.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Epochs {
+    terms: BTreeMap<u64, Epoch>,
+    /// Term with which the latest recovery began; 0 without one.
+    recovery_term: u64,
+    /// Index of the latest restore of another cluster's snapshot, and that cluster.
+    restored_from: Option<(u64, Uuid)>,
+}
+
+/// Evidence that two servers have different histories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fork {
+    /// Two processes have led this term.
+    Leaders(u64),
+    /// The entries at this index have different terms.
+    Entries(u64),
+}
+
+impl fmt::Display for Fork {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Fork::Leaders(term) => write!(f, "term {term} had two leaders"),
+            Fork::Entries(index) => write!(f, "the logs differ at index {index}"),
+        }
+    }
+}
+
+impl Epochs {
+    /// The last entry that is known to be committed.
+    pub(super) fn last_committed(&self) -> Option<WireLogId> {
+        let (term, (_, index)) = ranges(self.terms.iter()).next_back()?;
+        Some(WireLogId { term, index })
+    }
+
+    /// The highest term of which anything is known.
+    pub(super) fn last_term(&self) -> u64 {
+        self.terms.last_key_value().map_or(0, |(term, _)| *term)
+    }
+
+    /// The process that led `term`, if it is known.
+    pub(super) fn leader_of(&self, term: u64) -> Option<Incarnation> {
+        self.terms.get(&term)?.leader
+    }
+
+    /// Term with which the latest recovery began; 0 without one.
+    pub(super) fn recovery_term(&self) -> u64 {
+        self.recovery_term
+    }
+
+    /// Whether this server was recovered, and nothing has been committed since.
+    pub(super) fn is_recovering(&self) -> bool {
+        self.recovery_term > self.last_committed().map_or(0, |id| id.term)
+    }
+
+    /// The other cluster whose snapshot was restored last.
+    pub(super) fn restored_from(&self) -> Option<Uuid> {
+        self.restored_from.map(|(_, cluster)| cluster)
+    }
+
+    /// Checks that a log with the entry `id` can have all committed entries. Terms never decrease along a log.
+    pub(super) fn check_entry(&self, id: WireLogId) -> Result<(), Fork> {
+        let earlier = ranges(self.terms.range(..id.term)).next_back();
+        let later = ranges(self.terms.range(id.term..)).find(|(term, _)| *term > id.term);
+        match (earlier, later) {
+            (Some((_, (_, last))), _) if last >= id.index => Err(Fork::Entries(id.index)),
+            (_, Some((_, (first, _)))) if first <= id.index => Err(Fork::Entries(first)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Records who leads `term`. Returns whether that is news.
+    pub(super) fn record_leader(&mut self, term: u64, leader: Incarnation) -> bool {
+        let before = self.terms.entry(term).or_default().leader.replace(leader);
+        self.drop_oldest();
+        before != Some(leader)
+    }
+
+    /// Records an entry that this server has applied. Returns whether it is the first of its term.
+    ///
+    /// What this server has applied is its history: statements that contradict it are dropped.
+    pub(super) fn record_committed(&mut self, id: WireLogId) -> bool {
+        if self.check_entry(id).is_err() {
+            self.forget_after(id);
+        }
+        let committed = &mut self.terms.entry(id.term).or_default().committed;
+        let is_first = committed.is_none();
+        *committed = union(*committed, Some((id.index, id.index)));
+        self.drop_oldest();
+        is_first
+    }
+
+    /// Records that a snapshot of `cluster` was restored at `index`.
+    pub(super) fn record_restore(&mut self, index: u64, cluster: Uuid) {
+        self.restored_from = self.restored_from.max(Some((index, cluster)));
+    }
+
+    /// Records a recovery that gives up everything after the entry `last`, and goes on in `term`.
+    pub(super) fn record_recovery(&mut self, last: WireLogId, term: u64) {
+        self.forget_after(last);
+        self.recovery_term = term;
+    }
+
+    /// Everything that the two lists say.
+    ///
+    /// # Errors
+    /// They contradict each other.
+    pub(super) fn merged(&self, other: &Self) -> Result<Self, Fork> {
+        let mut all = self.clone();
+        for (term, theirs) in &other.terms {
+            let own = all.terms.entry(*term).or_default();
+            if own.leader.zip(theirs.leader).is_some_and(|(a, b)| a != b) {
+                return Err(Fork::Leaders(*term));
+            }
+            own.leader = own.leader.or(theirs.leader);
+            own.committed = union(own.committed, theirs.committed);
+        }
+        let mut end = None;
+        for (_, (first, last)) in ranges(all.terms.iter()) {
+            if end.is_some_and(|end| end >= first) {
+                return Err(Fork::Entries(first));
+            }
+            end = Some(last);
+        }
+        // A recovery becomes part of the history with its first committed entry.
+        if !other.is_recovering() {
+            all.recovery_term = all.recovery_term.max(other.recovery_term);
+        }
+        all.restored_from = all.restored_from.max(other.restored_from);
+        all.drop_oldest();
+        Ok(all)
+    }
+
+    /// Whether the two differ in more than the end of the last term, which moves with every write.
+    pub(super) fn differs_in_substance(&self, other: &Self) -> bool {
+        let outline = |(term, epoch): (&u64, &Epoch)| {
+            (*term, epoch.leader, epoch.committed.map(|(first, _)| first))
+        };
+        let terms = self.terms.iter().map(outline);
+        !terms.eq(other.terms.iter().map(outline))
+            || (self.recovery_term, self.restored_from)
+                != (other.recovery_term, other.restored_from)
+    }
+
+    /// Keeps only what can be true of a log that ends with `last`.
+    fn forget_after(&mut self, last: WireLogId) {
+        self.terms.retain(|term, _| *term <= last.term);
+        for (term, epoch) in &mut self.terms {
+            let end = last.index.saturating_sub(u64::from(*term < last.term));
+            let kept = epoch.committed.filter(|(first, _)| *first <= end);
+            epoch.committed = kept.map(|(first, known)| (first, known.min(end)));
+        }
+    }
+
+    fn drop_oldest(&mut self) {
+        while self.terms.len() > EPOCHS_MAX {
+            self.terms.pop_first();
+        }
+    }
+}
+
+/// The terms with committed entries, and their first and last index.
+fn ranges<'a>(
+    terms: impl DoubleEndedIterator<Item = (&'a u64, &'a Epoch)>,
+) -> impl DoubleEndedIterator<Item = (u64, (u64, u64))> {
+    terms.filter_map(|(term, epoch)| Some((*term, epoch.committed?)))
+}
+
+/// Two entries of one term have only entries of that term between them.
+fn union(a: Option<(u64, u64)>, b: Option<(u64, u64)>) -> Option<(u64, u64)> {
+    match (a, b) {
+        (Some(a), Some(b)) => Some((a.0.min(b.0), a.1.max(b.1))),
+        _ => a.or(b),
+    }
+}
+
+#[cfg(test)]
+mod tests;

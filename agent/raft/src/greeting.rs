@@ -1,0 +1,300 @@
+//! Greetings: a server asks the process at another server's address who it is, and what it knows about the history.
+//!
+//! It does so at its start, when an address changes, every few seconds, and before it accepts a message from a process
+//! that it does not know. Each greeting has its own connection, so it also shows whether the port can be reached.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{Instant as _, RaftMetrics, ServerState};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::admission::Hello;
+use super::consensus::SILENCE_MAX;
+use super::contacts::Quorum;
+use super::lease::quorum;
+use super::log::DiskSpace;
+use super::network::Shared as Network;
+use super::{RaftId, TypeConfig};
+use crate::transport::IDENTIFIED_SINCE;
+
+/// Time between two greetings of a server.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+/// The same while the last one has failed, or has shown a problem.
+const TROUBLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long another server must report that it cannot reach this one before that counts. After a partition it takes a
+/// [`TROUBLE_INTERVAL`] and a timeout to notice that it can again.
+const UNREACHABLE_TIME_MIN: Duration = Duration::from_secs(3);
+
+/// The answer to a greeting.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Greeting {
+    pub(super) hello: Hello,
+    /// Whether the last greeting in the other direction has failed.
+    cannot_reach_you: bool,
+    /// Whether this is a leader whose quorum has been silent for long.
+    lost_quorum: bool,
+    /// Whether it accepts no entries, because its disk is full.
+    lacks_space: bool,
+}
+
+/// Why a process's messages are refused.
+pub(super) enum Distrust {
+    /// It may use the connection again.
+    Refused(String),
+    /// It must connect again, with a version that identifies it.
+    Unidentified(String),
+}
+
+/// Outcome of the last greeting of a server.
+#[derive(Debug, Clone, Copy, Default)]
+struct Contact {
+    failed: bool,
+    lost_quorum: bool,
+    lacks_space: bool,
+    /// Since when it says that it cannot reach this server.
+    blocked_since: Option<Instant>,
+}
+
+/// Greets the other servers.
+pub(super) struct Greeter {
+    network: Arc<Network>,
+    metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
+    contacts: Mutex<BTreeMap<RaftId, Contact>>,
+    /// When each server was greeted last.
+    greeted: Mutex<BTreeMap<(RaftId, SocketAddr), Instant>>,
+    /// Notified when a server must be greeted at once.
+    news: Notify,
+}
+
+impl Greeter {
+    pub(super) fn new(
+        network: Arc<Network>,
+        metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
+    ) -> Self {
+        Self {
+            network,
+            metrics,
+            contacts: Mutex::default(),
+            greeted: Mutex::default(),
+            news: Notify::new(),
+        }
+    }
+
+    /// Greets every known server, again and again.
+    pub(super) async fn run(self: Arc<Self>) {
+        let mut greetings = JoinSet::new();
+        loop {
+            while greetings.try_join_next().is_some() {}
+            let now = Instant::now();
+            for (id, address) in self.take_due(now) {
+                let greeter = self.clone();
+                greetings.spawn(async move { greeter.greet(id, address).await });
+            }
+            tokio::select! {
+                biased;
+                () = self.news.notified() => {}
+                () = sleep_until(now + TROUBLE_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Greets the server at `address` at once, because there is news that it is back.
+    pub(super) fn expect_back(&self, address: SocketAddr) {
+        lock(&self.greeted).retain(|(_, greeted), _| *greeted != address);
+        self.news.notify_one();
+    }
+
+    /// Checks that the sender of a message is the process at the address where this server knows `id`, and that it has
+    /// this server's history. Returns a token that is cancelled when another process takes its place.
+    ///
+    /// Gossip decides where a server is, and gives no living member's address away.
+    pub(super) async fn verify(
+        &self,
+        id: RaftId,
+        hello: Option<&Hello>,
+    ) -> Result<CancellationToken, Distrust> {
+        let gate = &self.network.gate;
+        if self.is_left_out(id) {
+            let why = "this server is being recovered without the sender";
+            return Err(Distrust::Refused(why.to_owned()));
+        }
+        let address = self.address(id);
+        let Some(hello) = hello else {
+            let versions = &self.network.versions;
+            return match address.filter(|at| versions.both_speak(*at, IDENTIFIED_SINCE)) {
+                Some(address) => Err(Distrust::Unidentified(format!(
+                    "raft server {id} at {address} runs a later release than the sender"
+                ))),
+                None => Ok(CancellationToken::new()),
+            };
+        };
+        // Without an address, no other holder is known: this server is new, or far behind.
+        let mut replaced = CancellationToken::new();
+        if let Some(address) = address {
+            if gate.holds(id, address, hello.incarnation).is_none() {
+                self.greet(id, address).await;
+            }
+            replaced = gate.holds(id, address, hello.incarnation).ok_or_else(|| {
+                Distrust::Refused(format!(
+                    "raft server {id} is known at {address}, and the sender does not answer there"
+                ))
+            })?;
+        }
+        let learnt = gate.learn(id, &hello.epochs);
+        learnt.map_err(|fork| Distrust::Refused(format!("the histories differ: {fork}")))?;
+        Ok(replaced)
+    }
+
+    /// Answers the greeting of a process that claims to be `id`. Asks nobody: that process may be waiting for this one.
+    pub(super) fn answer(&self, id: RaftId, hello: &Hello, space: &DiskSpace) -> Greeting {
+        self.network.gate.compare(id, hello);
+        let metrics = self.metrics.borrow_watched();
+        let is_silent = match quorum(&metrics, &self.network.contacts) {
+            Quorum::At(confirmed) => confirmed.elapsed() > SILENCE_MAX,
+            Quorum::OnlyVoter | Quorum::Missing => false,
+        };
+        let lost_quorum = metrics.state == ServerState::Leader && is_silent;
+        drop(metrics);
+        Greeting {
+            hello: self.network.gate.hello(),
+            cannot_reach_you: self.contact(id).failed,
+            lost_quorum,
+            lacks_space: space.lacking().is_some(),
+        }
+    }
+
+    /// Compares the history with that of a second process that has the Raft id `id`.
+    pub(super) async fn greet_copy(&self, id: RaftId, address: SocketAddr) {
+        if let Ok(Some(greeting)) = self.network.greet(id, address).await {
+            self.network.gate.compare_copy(id, &greeting.hello.epochs);
+        }
+    }
+
+    /// Whether the leader `id` says that it has lost its quorum.
+    pub(super) fn has_lost_quorum(&self, id: RaftId) -> bool {
+        self.contact(id).lost_quorum
+    }
+
+    /// The servers that say that their disk is full.
+    pub(super) fn lacking_space(&self) -> BTreeSet<RaftId> {
+        let contacts = lock(&self.contacts);
+        let lacking = contacts.iter().filter(|(_, contact)| contact.lacks_space);
+        lacking.map(|(id, _)| *id).collect()
+    }
+
+    /// The servers that this one reaches, but that cannot connect to it.
+    pub(super) fn blocked(&self) -> BTreeSet<RaftId> {
+        let is_lasting = |since: Instant| since.elapsed() >= UNREACHABLE_TIME_MIN;
+        let contacts = lock(&self.contacts);
+        let blocked = contacts
+            .iter()
+            .filter(|(_, contact)| contact.blocked_since.is_some_and(is_lasting));
+        blocked.map(|(id, _)| *id).collect()
+    }
+
+    /// The servers to greet now.
+    fn take_due(&self, now: Instant) -> BTreeMap<RaftId, SocketAddr> {
+        let mut servers = self.servers();
+        lock(&self.contacts).retain(|id, _| servers.contains_key(id));
+        let mut greeted = lock(&self.greeted);
+        greeted.retain(|(id, address), last| {
+            servers.get(id) == Some(address) && now < *last + self.interval(*id)
+        });
+        servers.retain(|id, address| !greeted.contains_key(&(*id, *address)));
+        greeted.extend(servers.iter().map(|(id, address)| ((*id, *address), now)));
+        servers
+    }
+
+    async fn greet(&self, id: RaftId, address: SocketAddr) {
+        let answer = self.network.greet(id, address).await;
+        // The server has moved meanwhile.
+        if self.address(id) != Some(address) {
+            return;
+        }
+        let mut contact = Contact {
+            failed: answer.is_err(),
+            ..Contact::default()
+        };
+        if let Ok(Some(Greeting {
+            hello,
+            cannot_reach_you,
+            lost_quorum,
+            lacks_space,
+        })) = answer
+        {
+            let gate = &self.network.gate;
+            let is_new = gate.holds(id, address, hello.incarnation).is_none();
+            gate.set_holder(id, address, hello.incarnation);
+            if !self.is_left_out(id) && gate.learn(id, &hello.epochs).is_ok() && is_new {
+                // If this server's disk went back in time, it must still know that after its next restart.
+                gate.epochs.change(|_| true);
+            }
+            let since = self.contact(id).blocked_since.unwrap_or_else(Instant::now);
+            contact.blocked_since = cannot_reach_you.then_some(since);
+            (contact.lost_quorum, contact.lacks_space) = (lost_quorum, lacks_space);
+        }
+        lock(&self.contacts).insert(id, contact);
+    }
+
+    /// Whether this server is being recovered, and `id` is not among the remaining servers. What that one has committed
+    /// has been given up.
+    fn is_left_out(&self, id: RaftId) -> bool {
+        self.network.gate.epochs.lock().is_recovering() && self.configured_address(id).is_none()
+    }
+
+    /// The other servers, from the configuration and from gossip. None while this server belongs to no cluster.
+    fn servers(&self) -> BTreeMap<RaftId, SocketAddr> {
+        if self.network.identity.cluster().is_none() {
+            return BTreeMap::new();
+        }
+        let metrics = self.metrics.borrow_watched();
+        let configured = metrics.membership_config.nodes();
+        let mut servers: BTreeMap<_, _> = configured.map(|(id, node)| (*id, node.addr)).collect();
+        servers.extend(self.network.addresses.load().iter());
+        servers.remove(&metrics.id);
+        servers
+    }
+
+    fn address(&self, id: RaftId) -> Option<SocketAddr> {
+        let gossiped = self.network.addresses.load().get(&id).copied();
+        gossiped.or_else(|| self.configured_address(id))
+    }
+
+    fn configured_address(&self, id: RaftId) -> Option<SocketAddr> {
+        let metrics = self.metrics.borrow_watched();
+        Some(metrics.membership_config.get_node(&id)?.addr)
+    }
+
+    fn interval(&self, id: RaftId) -> Duration {
+        let contact = self.contact(id);
+        // A server that is neither a peer nor reachable may stay in gossip for days.
+        let is_missed = contact.failed && self.configured_address(id).is_some();
+        match is_missed
+            || contact.lost_quorum
+            || contact.lacks_space
+            || contact.blocked_since.is_some()
+        {
+            true => TROUBLE_INTERVAL,
+            false => INTERVAL,
+        }
+    }
+
+    fn contact(&self, id: RaftId) -> Contact {
+        lock(&self.contacts).get(&id).copied().unwrap_or_default()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,153 @@
+//! The alarms of this agent: copies, other clusters, and servers with another history or state.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::formation::peer_of;
+use super::{Node, Server};
+use crate::config::Bootstrap;
+use agent_gossip::Conflict;
+use agent_gossip::affiliation::CLUSTER;
+use agent_raft::{Divergence, RaftId};
+use agent_types::alarm::{Alarm, AlarmKind};
+
+/// Time between two searches for new alarms.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Interval at which the log repeats an alarm.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Node {
+    /// The current alarms, the most severe first, and one of a kind for each node.
+    pub fn alarms(&self) -> Vec<Alarm> {
+        let conflicts = self.conflicts().into_iter();
+        let mut alarms: Vec<Alarm> = conflicts.map(|conflict| conflict.alarm).collect();
+        if let Some(server) = &self.inner.server {
+            let divergences = server.consensus.divergences().into_iter();
+            alarms.extend(divergences.map(|found| self.divergence_alarm(server, found)));
+        }
+        alarms.sort();
+        alarms.dedup_by(|a, b| (a.kind, &a.node) == (b.kind, &b.node));
+        alarms
+    }
+
+    /// Logs the alarms, and compares the history with that of copies.
+    pub(super) async fn watch_alarms(self) {
+        let mut logged: BTreeMap<String, Instant> = BTreeMap::new();
+        loop {
+            let alarms = self.alarms();
+            logged.retain(|key, at| {
+                at.elapsed() < REPEAT_INTERVAL && alarms.iter().any(|a| a.info_key() == *key)
+            });
+            for alarm in alarms {
+                logged.entry(alarm.info_key()).or_insert_with(|| {
+                    self.log_alarm(&alarm);
+                    Instant::now()
+                });
+            }
+            self.greet_copies().await;
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Why other members have refused this node as a copy, if they have.
+    pub(super) fn refusal_as_copy(&self) -> Option<Alarm> {
+        let own = self.local_member();
+        let mut conflicts = self.inner.gossip.conflicts().into_iter();
+        let refusal = conflicts.find(|found| (found.id, found.addr) == (own.id, own.addr));
+        Some(refusal?.alarm)
+    }
+
+    fn conflicts(&self) -> Vec<Conflict> {
+        let mut conflicts = self.inner.gossip.conflicts();
+        if let Some(wan) = &self.inner.wan {
+            // A server is in both pools, under two names.
+            let mut remote = wan.gossip.conflicts();
+            remote.retain(|found| conflicts.iter().all(|known| known.id != found.id));
+            conflicts.append(&mut remote);
+        }
+        conflicts
+    }
+
+    async fn greet_copies(&self) {
+        let Some(server) = &self.inner.server else {
+            return;
+        };
+        let conflicts = self.inner.gossip.conflicts();
+        let copies = conflicts
+            .iter()
+            .filter(|found| found.alarm.kind == AlarmKind::DuplicateIdentity);
+        let copies = copies.filter_map(|copy| {
+            let id: RaftId = copy.tags.get("raft_id")?.parse().ok()?;
+            let port: u16 = copy.tags.get("port")?.parse().ok()?;
+            Some(
+                server
+                    .consensus
+                    .greet_copy(id, (copy.addr.ip(), port).into()),
+            )
+        });
+        join_all(copies).await;
+    }
+
+    fn divergence_alarm(&self, server: &Server, found: Divergence) -> Alarm {
+        let Divergence { id, is_copy, fork } = found;
+        let mut known = server.consensus.status().peers;
+        known.extend(self.members().iter().filter_map(|member| peer_of(member)));
+        let name = known
+            .remove(&id)
+            .map_or_else(|| id.to_string(), |peer| peer.name);
+        let (node, who) = match is_copy {
+            true => (
+                format!("{name} (copy)"),
+                format!("A second process with the identity of server {name}"),
+            ),
+            false => (name.clone(), format!("Server {name}")),
+        };
+        let leader = match server.consensus.has_active_leader() {
+            true => "has a leader",
+            false => "has no leader",
+        };
+        Alarm {
+            kind: AlarmKind::DivergedHistory,
+            node,
+            what: format!(
+                "{who} has another history than {}, which {leader}: {fork}. They exchange no entries, and each may have writes that the other lacks.",
+                self.config().node_name
+            ),
+            remedy: "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, move its `raft/` directory aside and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
+        }
+    }
+
+    fn log_alarm(&self, alarm: &Alarm) {
+        match alarm.kind {
+            AlarmKind::DuplicateIdentity => tracing::warn!(target: "consul", "{alarm}"),
+            AlarmKind::ForeignCluster => self.log_foreign(alarm),
+            // Whoever compares the states logs the result.
+            AlarmKind::StateMismatch => {}
+            AlarmKind::DivergedHistory => tracing::error!(target: "consul", "{alarm}"),
+        }
+    }
+
+    /// Logs an agent of another cluster. For a server, the lines begin with the words that people and tools search for.
+    fn log_foreign(&self, alarm: &Alarm) {
+        let mut conflicts = self.inner.gossip.conflicts().into_iter();
+        let found =
+            conflicts.find(|found| found.alarm == *alarm && found.tags.contains_key(CLUSTER));
+        let Some(found) = found.filter(|_| self.is_server()) else {
+            return tracing::error!(target: "consul", "{alarm}");
+        };
+        let (config, name) = (self.config(), &alarm.node);
+        if found.tags.contains_key("bootstrap") && config.bootstrap == Bootstrap::Alone {
+            tracing::error!(
+                target: "consul",
+                "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer.: \
+                 node_to_add={name} other={}", config.node_name
+            );
+        }
+        let address = found.addr;
+        tracing::error!(target: "consul", "Member {name} ({address}) belongs to another cluster, not adding Raft peer. {alarm}");
+    }
+}

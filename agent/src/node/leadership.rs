@@ -1,0 +1,162 @@
+//! Watches over the leadership: says what a server without a leader waits for, and hands the leadership over when
+//! nobody can connect to the leader.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::formation::peer_of;
+use super::{Node, Server};
+use agent_gossip::Member;
+use agent_raft::{Ineligible, RaftId, Status};
+
+/// Time between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time without a leader after which the log says why: several elections.
+const LEADERLESS_TIME_MIN: Duration = Duration::from_secs(3);
+
+/// Interval at which the log repeats that.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Timeout of a leadership transfer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Longest silence of a server that is asked to take over. A transfer that nobody completes stops all writes.
+const SUCCESSOR_SILENCE_MAX: Duration = Duration::from_millis(500);
+
+/// What keeps a server from having a leader, and what to do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Obstacle {
+    /// What it is, in whole sentences.
+    pub what: String,
+    /// What to do.
+    pub remedy: &'static str,
+}
+
+/// What a server without a leader waits for; `None` if every voter runs, and an election should succeed.
+fn obstacle(
+    status: &Status,
+    members: &[Arc<Member>],
+    ineligible: Option<Ineligible>,
+) -> Option<Obstacle> {
+    let alive = members
+        .iter()
+        .filter(|m| m.status == agent_gossip::Status::Alive);
+    let alive: BTreeSet<RaftId> = alive.filter_map(|m| Some(peer_of(m)?.0)).collect();
+    let describe = |id: &RaftId| match status.peers.get(id) {
+        Some(peer) => format!("{} ({})", peer.name, peer.addr),
+        None => id.to_string(),
+    };
+    let missing: Vec<String> = status.voters.difference(&alive).map(describe).collect();
+    let missing = (!missing.is_empty())
+        .then(|| format!("Voters that are not alive: {}.", missing.join(", ")));
+    let (cause, remedy) = match ineligible {
+        Some(Ineligible::Superseded(by)) => (
+            Some(format!(
+                "This server starts no election, because {} was recovered without it.",
+                describe(&by)
+            )),
+            "Join it to the recovered cluster; if that refuses it, stop it and move its `raft/` directory aside. If it was meant to take part in the recovery, give it the same `raft/peers.json`.",
+        ),
+        Some(why @ Ineligible::Behind(_)) => (
+            Some(format!("This server starts no election, because {why}.")),
+            "Start a server that has these entries; if all of them are lost for good, recover with `raft/peers.json`.",
+        ),
+        None => (
+            None,
+            "Start them, and join them if they have left; if they are lost for good, recover with `raft/peers.json`.",
+        ),
+    };
+    let what: Vec<String> = cause.into_iter().chain(missing).collect();
+    let what = what.join(" ");
+    (!what.is_empty()).then_some(Obstacle { what, remedy })
+}
+
+/// The voter to which a leader hands over because most others cannot connect to it.
+fn successor_of_unreachable(status: &Status, blocked: &BTreeSet<RaftId>) -> Option<RaftId> {
+    let blocked = blocked.intersection(&status.voters).count();
+    // Its own vote cannot be asked for, so they must be a quorum without it.
+    if !status.is_leader() || blocked <= status.voters.len() / 2 {
+        return None;
+    }
+    let is_in_contact = |id: &RaftId| {
+        let silence = status.contacts.get(id);
+        silence.is_some_and(|silence| *silence <= SUCCESSOR_SILENCE_MAX)
+    };
+    status.successor().filter(is_in_contact)
+}
+
+impl Node {
+    /// Why this server has no leader, if it has none and knows more than that.
+    pub(super) fn leadership_obstacle(&self) -> Option<Obstacle> {
+        let consensus = &self.inner.server.as_ref()?.consensus;
+        if consensus.has_active_leader() {
+            return None;
+        }
+        obstacle(&consensus.status(), &self.members(), consensus.ineligible())
+    }
+
+    /// Runs for as long as the server does.
+    pub(super) async fn watch_leadership(self) {
+        let Some(server) = &self.inner.server else {
+            return;
+        };
+        let mut log_at = Instant::now() + LEADERLESS_TIME_MIN;
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let now = Instant::now();
+            match self.leadership_obstacle() {
+                None => log_at = now + LEADERLESS_TIME_MIN,
+                Some(Obstacle { what, remedy }) if now >= log_at => {
+                    tracing::warn!(target: "consul", "No cluster leader. {what} {remedy}");
+                    log_at = now + REPEAT_INTERVAL;
+                }
+                Some(_) => {}
+            }
+            self.hand_over_if_unreachable(server).await;
+        }
+    }
+
+    async fn hand_over_if_unreachable(&self, server: &Server) {
+        let (status, blocked) = (
+            server.consensus.status(),
+            server.consensus.blocked_servers(),
+        );
+        let Some(successor) = successor_of_unreachable(&status, &blocked) else {
+            return;
+        };
+        let name = status.peers.get(&successor).map_or("?", |peer| &peer.name);
+        tracing::warn!(
+            target: "consul",
+            "transferring leadership, the other servers cannot connect to {}: check the firewall: to={name}",
+            self.config().rpc_advertise()
+        );
+        let transfer = server
+            .consensus
+            .transfer_leader(successor, TRANSFER_TIMEOUT);
+        if let Err(error) = transfer.await {
+            tracing::warn!(target: "consul", "failed to transfer leadership: {error}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leader_hands_over_only_if_a_quorum_cannot_connect_to_it() {
+        let mut status = Status::of_leader(1, 1, 10);
+        status.voters = [1, 2, 3].into();
+        status.matched = [(2, 10), (3, 9)].into();
+        status.contacts = [(2, Duration::ZERO), (3, Duration::ZERO)].into();
+        assert_eq!(successor_of_unreachable(&status, &[2].into()), None);
+        assert_eq!(successor_of_unreachable(&status, &[2, 4].into()), None);
+        assert_eq!(successor_of_unreachable(&status, &[2, 3].into()), Some(2));
+        status.contacts.insert(2, Duration::from_secs(5));
+        assert_eq!(successor_of_unreachable(&status, &[2, 3].into()), None);
+    }
+}

@@ -1,0 +1,153 @@
+//! Disks that go back in time, and voters that return after a recovery without them.
+
+use std::fs;
+
+use tests::{Cluster, SERVERS, Signal, copy_data, eventually};
+
+/// Saves the data directory of a running server.
+fn save(cluster: &Cluster, name: &str) {
+    cluster[name].signal(Signal::STOP);
+    copy_data(&cluster[name].data, &cluster.path(&format!("{name}.saved")));
+    cluster[name].signal(Signal::CONT);
+}
+
+/// Kills a server, and puts its saved data directory back.
+fn roll_back(cluster: &mut Cluster, name: &str) {
+    cluster[name].kill();
+    copy_data(&cluster.path(&format!("{name}.saved")), &cluster[name].data);
+}
+
+/// A cluster whose servers all have the key `late`, which the saved data directories of `saved` lack.
+fn cluster_with_late_write(saved: &[&str]) -> Cluster {
+    let cluster = Cluster::formed();
+    for name in SERVERS {
+        // The saved directory must know the others.
+        eventually("the members are saved", || {
+            let path = cluster[name].data.join("serf/local.snapshot");
+            let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
+            (text.matches("\"name\"").count() == 2)
+                .then_some(())
+                .ok_or(text)
+        });
+    }
+    for name in saved {
+        save(&cluster, name);
+    }
+    cluster.wait_for_voters(&SERVERS);
+    cluster["A"].put("/v1/kv/late", "1");
+    cluster.wait_until_equal(&SERVERS);
+    cluster
+}
+
+fn wait_for_late_write(cluster: &Cluster, name: &str) {
+    eventually("it has the late write", || {
+        match cluster[name].http().get("/v1/kv/late?stale") {
+            Ok(reply) if reply.status == 200 => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+}
+
+#[test]
+fn a_follower_whose_disk_went_back_catches_up() {
+    let mut cluster = cluster_with_late_write(&SERVERS);
+    let leader = cluster.leader_among(&SERVERS);
+    let follower = if leader == "A" { "B" } else { "A" };
+    roll_back(&mut cluster, follower);
+    cluster[follower].start(&["-server"]);
+    wait_for_late_write(&cluster, follower);
+    cluster.wait_for_voters(&SERVERS);
+}
+
+#[test]
+fn a_majority_whose_disks_went_back_elects_nobody_who_lacks_a_write() {
+    let mut cluster = cluster_with_late_write(&["B", "C"]);
+    for name in ["B", "C"] {
+        roll_back(&mut cluster, name);
+    }
+    for name in ["B", "C"] {
+        cluster[name].start(&["-server"]);
+    }
+    for name in SERVERS {
+        wait_for_late_write(&cluster, name);
+    }
+}
+
+#[test]
+fn a_majority_that_went_back_unseen_never_overwrites_the_intact_server() {
+    let mut cluster = cluster_with_late_write(&["B", "C"]);
+    cluster["A"].kill();
+    for name in ["B", "C"] {
+        roll_back(&mut cluster, name);
+    }
+    for name in ["B", "C"] {
+        cluster[name].start(&["-server"]);
+    }
+    let leader = cluster.leader_among(&["B", "C"]);
+    cluster["B"].put("/v1/kv/other", "1");
+
+    cluster["A"].start(&["-server"]);
+    let said = cluster["A"].wait_for_alarm(&format!("diverged_history.{leader}"));
+    assert!(said.contains("which has no leader"), "{said}");
+    cluster["B"].wait_for_alarm("diverged_history.A");
+    cluster["B"].wait_for_line("Server A has another history than B");
+    let metrics = cluster["B"]
+        .get("/v1/agent/metrics?format=prometheus")
+        .text();
+    assert!(
+        metrics.contains("consul_alarms_diverged_history 1"),
+        "{metrics}"
+    );
+    let overview = cluster["B"].get("/v1/internal/ui/cluster").text();
+    assert!(overview.contains("has another history"), "{overview}");
+    assert_eq!(cluster["A"].get("/v1/agent/ready").status, 503);
+    assert_eq!(cluster["B"].value("late", "consistent"), None);
+
+    // The remedy.
+    cluster["A"].kill();
+    let data = cluster["A"].data.clone();
+    fs::rename(data.join("raft"), data.join("raft.aside")).expect("A has stopped");
+    cluster["A"].start(&["-server"]);
+    cluster.wait_for_voters(&SERVERS);
+    assert_eq!(cluster["A"].value("other", "").as_deref(), Some("1"));
+}
+
+#[test]
+fn old_voters_that_return_after_a_recovery_elect_nobody() {
+    let mut cluster = cluster_with_late_write(&["A"]);
+    for name in ["B", "C"] {
+        cluster[name].kill();
+    }
+    roll_back(&mut cluster, "A");
+    let peers = format!(r#"["{}"]"#, cluster["A"].server_address());
+    fs::write(cluster["A"].data.join("raft/peers.json"), peers).expect("A has run");
+    cluster["A"].start(&["-server"]);
+    cluster.wait_for_voters(&["A"]);
+
+    for name in ["B", "C"] {
+        cluster[name].start(&["-server"]);
+    }
+    for name in ["B", "C"] {
+        cluster[name].wait_for_line("was recovered without it");
+        assert_eq!(cluster[name].count("cluster leadership acquired"), 0);
+    }
+    cluster["A"].put("/v1/kv/after", "1");
+    assert_eq!(
+        cluster["A"].voters(),
+        Ok(vec![cluster["A"].server_address()])
+    );
+}
+
+#[test]
+fn servers_that_cannot_elect_a_leader_name_the_missing_one() {
+    let mut cluster = Cluster::formed();
+    for name in SERVERS {
+        cluster[name].interrupt();
+    }
+    cluster["B"].start(&["-server"]);
+    let missing = format!("C ({})", cluster["C"].server_address());
+    let line = cluster["B"].wait_for_line("Voters that are not alive").text;
+    assert!(line.contains(&missing), "{line}");
+    let ready = cluster["B"].get("/v1/agent/ready").text();
+    assert!(ready.contains(&missing), "{ready}");
+}
