@@ -36,6 +36,9 @@ fn cluster_with_late_write(saved: &[&str]) -> Cluster {
     cluster.wait_for_voters(&SERVERS);
     cluster["A"].put("/v1/kv/late", "1");
     cluster.wait_until_equal(&SERVERS);
+    // With this entry the logs record that the one before is committed.
+    cluster["A"].put("/v1/kv/later", "1");
+    cluster.wait_until_equal(&SERVERS);
     cluster
 }
 

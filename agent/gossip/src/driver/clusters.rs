@@ -34,7 +34,8 @@ impl Driver {
         };
         let sender = &theirs.hello.identity;
         let is_foreign = are_foreign(&self.own_tags(), &record.tags);
-        if kind != FrameKind::Join && !is_foreign {
+        let is_member = matches!(self.view.swim_state(sender.id), Some((_, true)));
+        if kind != FrameKind::Join && is_member && !is_foreign {
             return Ok(());
         }
         let conflict = self.clash(theirs, |clash| {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::{Epochs, Fork};
@@ -21,8 +22,8 @@ const FILE: &str = "epochs.json";
 /// Version of the file's format.
 const VERSION: u32 = 1;
 
-/// Pause after a failed write.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Pause after a failed write, and the time without a commit after which the last one is saved.
+const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 struct Content {
@@ -135,16 +136,27 @@ impl EpochStore {
         write_atomic(&*self.disk, &self.path, &serde_json::to_vec(&content)?)
     }
 
-    /// Writes the file after every change that `changes` reports.
+    /// Writes the file after every change that `changes` reports, and when commits have ended: the log records a commit
+    /// only with the next entry.
     pub(crate) async fn keep_saved(self: Arc<Self>, mut changes: watch::Receiver<()>) {
-        while changes.changed().await.is_ok() {
+        let mut saved = self.lock().last_committed();
+        loop {
+            let before = self.lock().last_committed();
+            let has_changed = timeout(PAUSE, changes.changed()).await.is_ok();
+            let committed = self.lock().last_committed();
+            if !has_changed && (committed != before || committed == saved) {
+                continue;
+            }
             let store = self.clone();
-            let saved = run_blocking(self.disk.wants_threads(), move || store.save()).await;
-            if let Err(error) = saved.flatten() {
-                // The log reports a full or broken disk.
-                tracing::debug!(target: "raft", "cannot write {}, will retry: {error}", self.path.display());
-                tokio::time::sleep(RETRY_PAUSE).await;
-                changes.mark_changed();
+            let written = run_blocking(self.disk.wants_threads(), move || store.save()).await;
+            match written.flatten() {
+                Ok(()) => saved = committed,
+                Err(error) => {
+                    // The log reports a full or broken disk.
+                    tracing::debug!(target: "raft", "cannot write {}, will retry: {error}", self.path.display());
+                    sleep(PAUSE).await;
+                    changes.mark_changed();
+                }
             }
         }
     }
