@@ -2,8 +2,8 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _};
@@ -21,7 +21,7 @@ pub(crate) const CLUSTER: Uuid = Uuid::from_u128(1);
 /// What a server does with connections.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Server {
-    /// Accepts them, and never responds.
+    /// Accepts them, and never responds to a call.
     Silent,
     /// Does not listen.
     Down,
@@ -38,7 +38,6 @@ pub(crate) struct FakeNet {
     connect_time: Duration,
     server: Server,
     attempts: AtomicUsize,
-    server_ends: Mutex<Vec<DuplexStream>>,
 }
 
 impl FakeNet {
@@ -47,7 +46,6 @@ impl FakeNet {
             connect_time,
             server,
             attempts: AtomicUsize::new(0),
-            server_ends: Mutex::default(),
         }
     }
 
@@ -57,9 +55,17 @@ impl FakeNet {
     }
 }
 
+async fn confirm(caller: DuplexStream) -> io::Result<BoxStream> {
+    let accepted = accept(Box::new(caller), CURRENT, Some(CLUSTER)).await;
+    Ok(accepted.map_err(io::Error::other)?.0.stream)
+}
+
+async fn ignore(caller: DuplexStream) -> io::Result<usize> {
+    confirm(caller).await?.read_to_end(&mut Vec::new()).await
+}
+
 async fn admit(leader: DuplexStream) -> io::Result<()> {
-    let accepted = accept(Box::new(leader), CURRENT, Some(CLUSTER)).await;
-    let mut leader = accepted.map_err(io::Error::other)?.0.stream;
+    let mut leader = confirm(leader).await?;
     read_frame(&mut leader).await?;
     let admitted = answer(&Admission::Admitted(()));
     write_frame(&mut leader, &[&admitted]).await?;
@@ -78,7 +84,9 @@ impl Net for FakeNet {
             tokio::time::sleep(self.connect_time).await;
             let (near, mut far) = tokio::io::duplex(1024);
             match self.server {
-                Server::Silent => self.server_ends.lock().unwrap().push(far),
+                Server::Silent => {
+                    tokio::spawn(ignore(far));
+                }
                 Server::Down => return Err(io::ErrorKind::ConnectionRefused.into()),
                 Server::Refusing => {
                     tokio::spawn(async move { far.read_exact(&mut [0; 5]).await });
