@@ -27,6 +27,9 @@ fn three_servers_that_expect_three_form_one_cluster() {
     cluster["C"].start(&flags);
     cluster.wait_for_voters(&SERVERS);
     cluster["C"].put("/v1/kv/first", "write");
+    for name in SERVERS {
+        assert_eq!(cluster[name].count("[ERROR]"), 0, "{name}");
+    }
 
     // The flag has no effect once there is data.
     for name in SERVERS {

@@ -215,6 +215,12 @@ impl Gate {
             .collect()
     }
 
+    /// Whether the holder of `id` is among [`Self::divergences`].
+    pub(super) fn has_diverged(&self, id: RaftId) -> bool {
+        let found = self.lock().divergences.get(&(id, false)).copied();
+        found.is_some_and(|(_, seen)| seen.elapsed() < DIVERGENCE_RETENTION)
+    }
+
     fn lock(&self) -> MutexGuard<'_, Knowledge> {
         self.knowledge
             .lock()

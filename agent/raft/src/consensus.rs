@@ -330,9 +330,11 @@ impl Consensus {
         }
     }
 
-    /// Address of the leader: from gossip if known there, else from the configuration.
+    /// Address of the leader: from gossip if known there, else from the configuration. `None` if the last leader has
+    /// another history by now.
     pub fn leader_address(&self) -> Option<std::net::SocketAddr> {
-        let leader = self.leader()?;
+        let gate = &self.network.gate;
+        let leader = self.leader().filter(|id| !gate.has_diverged(*id))?;
         let metrics = self.metrics.borrow_watched();
         let gossiped = self.addresses.load().get(&leader).copied();
         gossiped.or_else(|| Some(metrics.membership_config.get_node(&leader)?.addr))
