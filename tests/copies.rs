@@ -127,8 +127,9 @@ fn servers_swap_their_addresses() {
     }
     let (b, c) = (cluster["B"].data.clone(), cluster["C"].data.clone());
     (cluster["B"].data, cluster["C"].data) = (c, b);
-    cluster["B"].start(&["-server", "-node", "C"]);
-    cluster["C"].start(&["-server", "-node", "B"]);
+    let join = format!("-retry-join={}", cluster.address("A"));
+    cluster["B"].start(&["-server", "-node", "C", &join]);
+    cluster["C"].start(&["-server", "-node", "B", &join]);
     cluster.wait_for_voters(&SERVERS);
     eventually("a write", || {
         match cluster["B"].http().put("/v1/kv/after", "1") {

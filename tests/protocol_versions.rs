@@ -125,14 +125,16 @@ fn idle_state(agent: &Agent) -> BTreeMap<String, String> {
 }
 
 /// The header of every Raft message: the ids of the cluster, the sender and the receiver.
-fn route(to: &Agent, from: &Agent) -> Vec<u8> {
-    let number = |agent: &Agent| {
-        let id = agent.info("raft", "raft_id").expect("it is up");
-        id.parse::<u64>().expect("a number").to_le_bytes()
-    };
+fn route(to: &Agent, from: u64) -> Vec<u8> {
     let cluster = to.info("consul", "cluster_id").expect("it is up");
     let cluster: Uuid = cluster.parse().expect("an id");
-    [&cluster.as_bytes()[..], &number(from), &number(to)].concat()
+    let ids = [from, raft_id(to)].map(u64::to_le_bytes);
+    [cluster.as_bytes(), ids.as_flattened()].concat()
+}
+
+fn raft_id(agent: &Agent) -> u64 {
+    let id = agent.info("raft", "raft_id").expect("it is up");
+    id.parse().expect("a number")
 }
 
 #[test]
@@ -141,7 +143,7 @@ fn a_connection_of_another_version_is_closed() {
     cluster["A"].put("/v1/kv/key", "value");
     let before = SERVERS.map(|name| idle_state(&cluster[name]));
     let address = cluster.block.socket(2, 8300);
-    for (version, purpose) in [(1, CALL), (3, RAFT), (4, APPEND), (5, SNAPSHOT)] {
+    for (version, purpose) in [(1, CALL), (4, RAFT), (5, APPEND), (6, SNAPSHOT)] {
         // A repetition is not logged again.
         for _ in 0..3 {
             let mut stream = connect(address);
@@ -150,7 +152,7 @@ fn a_connection_of_another_version_is_closed() {
             assert_closed(stream);
         }
         let line = format!(
-            "protocol version {version}, this node speaks 2: run the same version everywhere"
+            "protocol version {version}, this node speaks 2-3: run the same version everywhere"
         );
         cluster["B"].wait_for_line(&line);
         assert_eq!(cluster["B"].count(&line), 1);
@@ -190,7 +192,11 @@ fn raft_messages_of_another_version_are_refused() {
         .expect("two of them follow");
     let (follower, address) = (&cluster[name], cluster.block.socket(number, 8300));
     let before = SERVERS.map(|name| idle_state(&cluster[name]));
-    let route = route(follower, &cluster[&leader]);
+    // The leader announces version 3, so a message of version 2 in its name comes from a copy of an earlier release.
+    let mut stream = open(address, APPEND);
+    send_frame(&mut stream, &route(follower, raft_id(&cluster[&leader])));
+    assert_closed(stream);
+    let route = route(follower, 1);
 
     for (method, version) in [(1, 9), (2, 10), (3, 11)] {
         let mut stream = open(address, RAFT);

@@ -84,7 +84,10 @@ fn a_majority_that_went_back_unseen_never_overwrites_the_intact_server() {
         roll_back(&mut cluster, name);
     }
     for name in ["B", "C"] {
-        cluster[name].start(&["-server"]);
+        cluster[name].start(&[
+            "-server",
+            r#"-hcl=telemetry { prometheus_retention_time = "1m" }"#,
+        ]);
     }
     let leader = cluster.leader_among(&["B", "C"]);
     cluster["B"].put("/v1/kv/other", "1");

@@ -3,11 +3,14 @@
 //! With `auto_encrypt`, a client requests its certificate at startup, and again before it expires or when the CA root
 //! changes. It is kept in memory only, so a restart requests a new one.
 
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
+
+use tokio_rustls::rustls;
 
 use super::{Error, Node, ReadOptions};
 use crate::ca::{self, Signed, spiffe};
@@ -118,8 +121,7 @@ impl Node {
             match signed.send(pool, server, CALL_TIMEOUT).await {
                 Ok(Response(Ok(answer))) => Ok(answer),
                 Ok(Response(Err(error))) => Err(format!("{server}: {error}")),
-                // A server without `allow_tls`, or of an older version, closes the connection.
-                Err(error @ transport::Error::Lost(_)) => Err(format!(
+                Err(error) if is_turned_away(&error) => Err(format!(
                     "{server}: {error}: is auto_encrypt.allow_tls = true set there?"
                 )),
                 Err(error) => Err(error.to_string()),
@@ -204,4 +206,17 @@ impl Node {
 
 fn log_roots_error(error: &Error) {
     tracing::debug!(target: "agent", "failed to read the CA roots: {error}");
+}
+
+/// Whether a server has ended the connection, as one without `allow_tls` or of an older version does.
+fn is_turned_away(error: &transport::Error) -> bool {
+    match error {
+        transport::Error::Lost(_) => true,
+        transport::Error::Connect { source, .. } => {
+            let tls = source.get_ref().and_then(|inner| inner.downcast_ref());
+            matches!(tls, Some(rustls::Error::AlertReceived(_)))
+                || source.kind() == io::ErrorKind::ConnectionReset
+        }
+        _ => false,
+    }
 }
