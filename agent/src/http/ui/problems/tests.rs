@@ -114,7 +114,7 @@ type Row = (fn(&mut Cluster), Severity, &'static str, &'static str);
 fn each_problem_has_a_remedy() {
     use Severity::{Critical, Warning};
     #[rustfmt::skip]
-    let rows: [Row; 17] = [
+    let rows: [Row; 19] = [
         (|c| c.without_leader(), Critical, "No cluster leader, although 3 of 3 voters are alive.", "by itself in about a second"),
         (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Failed); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`raft/peers.json`"),
         (|c| { c.without_leader(); c.servers.clear(); }, Critical, "reaches no server that belongs to a cluster", "`agent join ADDRESS`"),
