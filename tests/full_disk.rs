@@ -119,14 +119,15 @@ fn a_server_killed_with_a_full_disk_loses_no_write() {
     fill(&cluster, &disk, "B", "A");
     cluster["B"].kill();
     cluster["B"].start(&["-server"]);
+    eventually("B runs, or waits for room", || {
+        let b = &cluster["B"];
+        assert!(b.is_running(), "{}", b.stderr());
+        let lines = b.count("Consul agent running") + b.count("waiting to start, no room");
+        (lines > 0).then_some(()).ok_or("it is starting")
+    });
     load.wait_for_progress(200);
     disk.free_space();
     let written = load.stop();
-    if !cluster["B"].is_running() {
-        // There was not even room to start.
-        cluster["B"].wait_for_exit();
-        cluster["B"].start(&["-server"]);
-    }
     wait_until_ready(&cluster["B"]);
     cluster.wait_until_equal(&SERVERS);
     written.check(cluster["B"].http(), "w", "stale");

@@ -44,6 +44,7 @@ mod s3;
 mod second_bootstrap;
 mod service_manager;
 mod services;
+mod shortages;
 mod snapshot_storage;
 mod snapshots;
 mod split_brain;

@@ -1,8 +1,24 @@
 //! Limit of open connections, per client address and in total. The HTTP API and the server port use one each.
+//!
+//! The submodules keep connections within the limit of open files.
+
+mod listener;
+mod server_port;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use agent_env::{Descriptors, Shortage};
+
+pub(crate) use listener::{LimitedListener, Protocol, refuse};
+pub(crate) use server_port::{HandshakeSlot, ServerPort};
+
+/// Shortest time between two warnings about the same limit.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counts open connections by client address and refuses those over the limit.
 pub(crate) struct ConnectionLimit {
@@ -58,6 +74,33 @@ impl Drop for ConnectionPermit {
             if *count == 0 {
                 open.by_client.remove(&self.client);
             }
+        }
+    }
+}
+
+/// A warning about a limit, which is logged at most once a minute.
+pub(crate) struct LimitWarning(Mutex<Option<Instant>>);
+
+impl LimitWarning {
+    pub(crate) const fn new() -> Self {
+        Self(Mutex::new(None))
+    }
+
+    /// Whether to warn now. The next warning is then due in a minute.
+    pub(crate) fn is_due(&self) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// Warns that the limit of open files is reached. `effect` is what the agent does about it.
+    pub(crate) fn log(&self, effect: &str, descriptors: &Descriptors) {
+        if self.is_due() {
+            let (limit, remedy) = (descriptors.limit(), Shortage::Descriptors.remedy());
+            tracing::warn!(target: "agent", "{effect}: the rest of the limit of {limit} open files is reserved; close idle connections, or {remedy}");
         }
     }
 }

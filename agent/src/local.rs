@@ -116,6 +116,14 @@ pub enum Error {
     /// The check has no TTL, so its status cannot be reported through the API.
     #[error("CheckID {0:?} does not have associated TTL")]
     NoTtl(String),
+    /// Persisted services or checks cannot be read for now.
+    #[error("cannot read {}: {source}", path.display())]
+    Read {
+        /// The file or directory.
+        path: std::path::PathBuf,
+        /// The system's error.
+        source: std::io::Error,
+    },
     /// Writing to the data folder failed.
     #[error("failed to persist {what}: {source}")]
     Disk {

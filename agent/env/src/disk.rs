@@ -6,6 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::shortage::sync_failed;
+
 /// The file system operations that a node needs.
 ///
 /// Calls block. A file name is durable only after [`Disk::sync_dir`] of its folder, and content only after
@@ -25,7 +27,8 @@ pub trait Disk: Send + Sync {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Makes the names in the folder `path` durable.
+    /// Makes the names in the folder `path` durable. It needs a descriptor: after a [`Shortage`](super::Shortage), nothing
+    /// was synced, and the call can be repeated.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Whether blocking work should run on separate threads. True for a real disk. False for a simulated one, where the
     /// order of events must depend on the seed alone.
@@ -129,7 +132,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
+        fs::File::open(path)?.sync_all().map_err(sync_failed)
     }
 
     fn wants_threads(&self) -> bool {
@@ -159,7 +162,7 @@ impl File for fs::File {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        fs::File::sync_data(self)
+        fs::File::sync_data(self).map_err(sync_failed)
     }
 
     fn reserve(&self, len: u64) -> io::Result<()> {

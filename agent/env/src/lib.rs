@@ -7,20 +7,26 @@ use std::sync::Arc;
 
 mod backoff;
 mod clock;
+mod descriptors;
 mod disk;
 mod memory;
 mod net;
 mod random;
+mod retrying_listener;
+mod shortage;
 mod sockets;
 pub mod text_file;
 mod unfinished_file;
 
 pub use backoff::{Backoff, with_jitter};
 pub use clock::{Clock, SystemClock};
+pub use descriptors::{DescriptorPermit, DescriptorUse, Descriptors, raise_descriptor_limit};
 pub use disk::{Disk, File, RealDisk, write_atomic};
 pub use memory::{Keep, MemoryDisk};
 pub use net::{BoxStream, Datagrams, Listener, Net, RealNet, Stream, connect_to_host};
 pub use random::{OsRandom, Random, SeededRandom, bounded};
+pub use retrying_listener::RetryingListener;
+pub use shortage::Shortage;
 pub use sockets::listen_tcp;
 pub use unfinished_file::UnfinishedFile;
 

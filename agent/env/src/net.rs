@@ -9,6 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::sockets::{KernelDatagrams, listen_tcp, unmapped};
+use super::{Descriptors, RetryingListener};
 
 /// A connected byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -31,6 +32,10 @@ pub trait Net: Send + Sync {
         host: &'a str,
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
+    /// The budget for the descriptors of clients and checks. Without a limit, unless sockets are the kernel's.
+    fn descriptors(&self) -> Descriptors {
+        Descriptors::with_limit(u64::MAX)
+    }
 }
 
 /// Connects to the first address of a host that accepts. Has no timeout; callers must set one.
@@ -106,7 +111,7 @@ pub struct RealNet;
 impl Net for RealNet {
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         async move {
-            let listener = listen_tcp(addr).await?;
+            let listener = RetryingListener::new(listen_tcp(addr).await?);
             Ok(Box::new(listener) as Box<dyn Listener>)
         }
         .boxed()
@@ -134,6 +139,10 @@ impl Net for RealNet {
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         async move { Ok(tokio::net::lookup_host((host, port)).await?.collect()) }.boxed()
+    }
+
+    fn descriptors(&self) -> Descriptors {
+        Descriptors::of_process()
     }
 }
 

@@ -25,6 +25,7 @@ mod lease;
 mod network;
 mod runtime;
 mod service;
+mod shortage;
 mod state_machine;
 mod status;
 mod wire;

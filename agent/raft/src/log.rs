@@ -14,9 +14,9 @@
 //! damage (`log/replay.rs`). Damage is an error that names file and offset.
 //!
 //! A failed sync is final: every later call fails, because the kernel may have dropped the data that it could not
-//! write, and a second sync would then succeed all the same. A failed write is final too, except on a full disk:
-//! nothing has been synced then, and the same bytes are written at the same offset once there is space
-//! (`log/space.rs`).
+//! write, and a second sync would then succeed all the same. A failed write is final too, except in a shortage of
+//! disk space, descriptors or memory: nothing has been synced then, and the same bytes are written at the same offset
+//! when it is over (`log/space.rs`).
 
 use std::io;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
@@ -54,7 +54,6 @@ pub(super) use changes::LogCursor;
 pub use error::Error;
 pub(crate) use segment::VERSION;
 pub use space::DiskSpace;
-pub(crate) use space::is_full;
 pub(crate) use spares::Spares;
 
 /// Largest entry in bytes. Keeps the offsets of records below 4 GiB.

@@ -296,22 +296,22 @@ impl Inner {
         Ok((path, file))
     }
 
-    /// Renames a finished file to its final name, durably, and removes the oldest snapshots beyond the number to keep.
-    fn publish(&self, temporary: &Path, name: Name) -> Result<PathBuf, Error> {
+    /// Renames a finished file to its final name, and returns that.
+    fn rename(&self, temporary: &Path, name: Name) -> Result<PathBuf, Error> {
         let path = self.folder.join(name.file_name());
-        let _names = self.lock_names();
-        self.disk
-            .rename(temporary, &path)
-            .map_err(|source| Error::Rename {
-                path: path.clone(),
-                source,
-            })?;
-        self.sync_folder()?;
+        match self.disk.rename(temporary, &path) {
+            Ok(()) => Ok(path),
+            Err(source) => Err(Error::Rename { path, source }),
+        }
+    }
+
+    /// Removes the oldest snapshots beyond the number to keep.
+    fn remove_old(&self) -> Result<(), Error> {
         let snapshots = self.snapshots()?;
         for old in &snapshots[..snapshots.len().saturating_sub(self.keep)] {
             self.remove(&self.folder.join(old.file_name()))?;
         }
-        Ok(path)
+        Ok(())
     }
 
     fn remove(&self, path: &Path) -> Result<(), Error> {

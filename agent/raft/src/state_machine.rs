@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -14,7 +13,7 @@ use super::TypeConfig;
 use super::blocking::run_blocking;
 use super::codec::WireSnapshotMeta;
 use super::epochs::store::EpochStore;
-use super::log::is_full;
+use super::shortage::{self, Retries};
 use super::snapshot::{Meta, SnapshotFile, SnapshotStore, Staged};
 use super::types::{LogId, SnapshotMeta, StoredMembership};
 use agent_state::{
@@ -23,9 +22,6 @@ use agent_state::{
 
 /// Most entries applied before the new state is published and the writers are answered.
 const BATCH: usize = 256;
-
-/// Interval between attempts to save a snapshot on a full disk.
-const FULL_DISK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Size in bytes up to which a snapshot is loaded by one thread. A second one takes some memory, even after it has ended.
 const ONE_THREAD_BYTES_MAX: u64 = 1024 * 1024;
@@ -213,9 +209,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             ),
         };
         if let Some(staged) = staged {
-            run_blocking(threads, move || staged.publish())
-                .await?
-                .map_err(io::Error::other)?;
+            shortage::publish(staged, threads).await?;
         }
         *self
             .applied
@@ -236,7 +230,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> io::Result<Option<SnapshotOf<TypeConfig, Snapshot>>> {
-        let Some(file) = self.snapshots.latest().map_err(io::Error::other)? else {
+        let Some(file) = shortage::latest(&self.snapshots).await? else {
             return Ok(None);
         };
         let meta = file.meta().to_raft().map_err(io::Error::other)?;
@@ -268,18 +262,22 @@ pub(super) fn load(file: &SnapshotFile, threads: bool) -> io::Result<Store> {
         decoder.decode(&section).map_err(invalid)
     });
     if threads && file.size_bytes() > ONE_THREAD_BYTES_MAX {
-        std::thread::scope(|scope| {
+        let has_thread = std::thread::scope(|scope| {
             let (sender, receiver) = mpsc::sync_channel(DECODED_SECTIONS_MAX);
             let thread = std::thread::Builder::new().name("snapshot-keys".to_owned());
-            thread.spawn_scoped(scope, || {
-                receiver.into_iter().for_each(|keys| table.add(keys));
-            })?;
+            let add = || receiver.into_iter().for_each(|keys| table.add(keys));
+            if thread.spawn_scoped(scope, add).is_err() {
+                return Ok(false);
+            }
             for keys in decoded {
                 sender.send(keys?).map_err(io::Error::other)?;
             }
             // Without its sender, the thread ends, and the scope after it.
-            io::Result::Ok(())
+            io::Result::Ok(true)
         })?;
+        if !has_thread {
+            return load(file, false);
+        }
     } else {
         for keys in decoded {
             table.add(keys?);
@@ -295,6 +293,16 @@ pub(super) fn save(
     store: &Store,
     stop: &AtomicBool,
 ) -> io::Result<SnapshotFile> {
+    Ok(stage(snapshots, meta, store, stop)?.publish()?)
+}
+
+/// As [`save`], without the last step.
+fn stage(
+    snapshots: &SnapshotStore,
+    meta: &SnapshotMeta,
+    store: &Store,
+    stop: &AtomicBool,
+) -> io::Result<Staged> {
     // The cluster id, so that the file alone tells which cluster it is from.
     let cluster = store
         .cluster_id()
@@ -306,7 +314,7 @@ pub(super) fn save(
         }
         writer.push(&section).map_err(io::Error::from)
     })?;
-    Ok(writer.finish()?)
+    Ok(writer.stage()?)
 }
 
 /// Writes a snapshot of a frozen state while writes continue. Stops soon after it is dropped.
@@ -332,26 +340,25 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             last_log_id: self.applied.last,
             last_membership: self.applied.membership.clone(),
         };
-        let mut warned = false;
+        let mut retries = Retries::of("take a snapshot");
         let file = loop {
             let (snapshots, stop) = (self.snapshots.clone(), self.stop.clone());
             let meta = meta.clone();
             let store = self.store.take().ok_or(io::ErrorKind::NotFound)?;
             let threads = snapshots.wants_threads();
             let saved = run_blocking(threads, move || {
-                save(&snapshots, &meta, &store, &stop).map_err(|error| (error, store))
+                stage(&snapshots, &meta, &store, &stop).map_err(|error| (error, store))
             });
             match saved.await? {
-                Ok(file) => break file,
-                // A snapshot can wait, so a full disk does not stop the server. Each attempt writes a new file.
-                Err((error, store)) if is_full(&error) => {
-                    self.store = Some(store);
-                    if !std::mem::replace(&mut warned, true) {
-                        tracing::warn!(target: "raft", "cannot take a snapshot until there is disk space: {error}");
+                Ok(staged) => break shortage::publish(staged, threads).await?,
+                // A snapshot can wait, so a shortage does not stop the server. Each attempt writes a new file.
+                Err((error, store)) => match shortage::of_temporary_file(&error) {
+                    Some(shortage) => {
+                        self.store = Some(store);
+                        retries.pause(shortage, error).await;
                     }
-                    tokio::time::sleep(FULL_DISK_PAUSE).await;
-                }
-                Err((error, _)) => return Err(error),
+                    None => return Err(error),
+                },
             }
         };
         Ok(SnapshotOf::<TypeConfig, Snapshot> {

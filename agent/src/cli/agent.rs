@@ -21,6 +21,7 @@ mod reload;
 mod runtime;
 mod service_manager;
 mod set_aside;
+mod shortage;
 mod signals;
 #[cfg(test)]
 mod tests;
@@ -40,12 +41,13 @@ const LEAVE_TIME_MAX: Duration = Duration::from_secs(15);
 /// Runs the command.
 pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let flags = flags::parse(args)?;
+    agent_env::raise_descriptor_limit();
     let machine = Machine::detect();
     let loaded = load(&flags, &machine).map_err(problem)?;
     let config = loaded.config;
     let _temporary = TemporaryDataDir::create(&config)?;
     let _lock = lock_data_dir(&config.data_dir)?;
-    let log = Log::install(&config.log).map_err(problem)?;
+    let log = shortage::retry(|| Log::install(&config.log)).map_err(problem)?;
     let _pid_file = PidFile::write(&config)?;
     let node_id = text_file::read(config.data_dir.join("node-id")).ok();
     let banner = banner::print(&config, node_id.as_deref().map(str::trim));
@@ -76,12 +78,12 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         }
     }
     let raft = match config.server {
-        true => Some(runtime::RaftThread::start().map_err(problem)?),
+        true => Some(shortage::retry(RaftThread::start).map_err(problem)?),
         false => None,
     };
     let service_manager = ServiceManager::at(std::env::var_os(service_manager::SOCKET));
     let reloader = Reloader::new(flags, machine, log.clone(), service_manager, config);
-    let main = runtime::main().map_err(problem)?;
+    let main = shortage::retry(runtime::main).map_err(problem)?;
     main.block_on(serve(reloader, raft.as_ref().map(RaftThread::handle), log))
 }
 
@@ -94,8 +96,9 @@ async fn serve(reloader: Reloader, raft: Option<Handle>, log: Log) -> CommandRes
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
     let mut signals = signals::listen().map_err(problem)?;
     let env = Env::real();
+    let starting = shortage::retry_async(async || start(&env, &reloader, raft.clone()).await);
     let (node, bound) = tokio::select! {
-        started = start(&env, &reloader, raft) => started.map_err(|e| problem(format!("Error starting agent: {e}")))?,
+        started = starting => started.map_err(|e| problem(format!("Error starting agent: {e}")))?,
         Some(signal) = interrupted(&mut signals) => {
             tracing::info!(target: "agent", signal = signal.name(), "Caught while starting, exiting");
             return Ok(1);
@@ -171,14 +174,11 @@ fn lock_data_dir(path: &Path) -> Result<fs::File, Failure> {
         _ => {}
     }
     let failed = |e| problem(format!("cannot use data_dir \"{shown}\": {e}"));
-    fs::create_dir_all(path).map_err(failed)?;
+    shortage::retry(|| fs::create_dir_all(path)).map_err(failed)?;
     let file = path.join("agent.lock");
-    let lock = fs::File::options()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(file)
-        .map_err(failed)?;
+    let mut options = fs::File::options();
+    options.create(true).truncate(false).write(true);
+    let lock = shortage::retry(|| options.open(&file)).map_err(failed)?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(fs::TryLockError::WouldBlock) => Err(problem(format!(
@@ -221,9 +221,9 @@ struct PidFile(Option<PathBuf>);
 impl PidFile {
     fn write(config: &Config) -> Result<Self, Failure> {
         if let Some(path) = &config.pid_file {
-            fs::write(path, format!("{}\n", std::process::id())).map_err(|e| {
-                problem(format!("Could not write pid file {}: {e}", path.display()))
-            })?;
+            shortage::retry(|| fs::write(path, format!("{}\n", std::process::id()))).map_err(
+                |e| problem(format!("Could not write pid file {}: {e}", path.display())),
+            )?;
         }
         Ok(Self(config.pid_file.clone()))
     }

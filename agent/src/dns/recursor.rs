@@ -11,7 +11,8 @@ use tokio::sync::Semaphore;
 use super::server::Transport;
 use super::size::DATAGRAM_MAX;
 use crate::config::Dns;
-use agent_env::Env;
+use crate::connection_limit::LimitWarning;
+use agent_env::{DescriptorUse, Env};
 
 /// Maximum number of concurrent queries to recursors. Each one uses a socket. Further ones fail with SERVFAIL.
 const IN_FLIGHT_MAX: usize = 1024;
@@ -27,6 +28,7 @@ pub(super) struct Recursors {
     env: Env,
     settings: Dns,
     permits: Semaphore,
+    warning: LimitWarning,
 }
 
 impl Recursors {
@@ -35,6 +37,7 @@ impl Recursors {
             env,
             settings,
             permits: Semaphore::new(IN_FLIGHT_MAX),
+            warning: LimitWarning::new(),
         }
     }
 
@@ -46,6 +49,12 @@ impl Recursors {
     /// for a datagram loses its records, so that the client asks again over TCP.
     pub(super) async fn forward(&self, packet: &[u8], over: Transport) -> Option<Vec<u8>> {
         let _permit = self.permits.try_acquire().ok()?;
+        let descriptors = self.env.net.descriptors();
+        let Some(_descriptor) = descriptors.take(DescriptorUse::Recursor) else {
+            let effect = "refusing DNS queries for recursors";
+            self.warning.log(effect, &descriptors);
+            return None;
+        };
         let mut servers = self.settings.recursors.clone();
         if self.settings.recursors_in_random_order {
             for at in (1..servers.len()).rev() {

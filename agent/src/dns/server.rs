@@ -23,6 +23,7 @@ use super::name::{Domains, ParsedName};
 use super::recursor::Recursors;
 use super::size::{DATAGRAM_MAX, Limits, encode, head, refuse};
 use crate::config::{Config, Dns};
+use crate::connection_limit::{LimitedListener, Protocol};
 use crate::metrics::{Metrics, Timer};
 use agent_env::{BoxStream, Datagrams, Env, Listener, Net};
 
@@ -81,6 +82,7 @@ pub async fn bind(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Bound, Bind
         let socket = net.bind_udp(SocketAddr::new(address.ip(), port)).await;
         let socket = socket.map_err(failed("UDP"))?;
         bound.sockets.push(socket);
+        let listener = LimitedListener::boxed(listener, net.descriptors(), Protocol::Dns);
         bound.listeners.push(listener);
     }
     Ok(bound)

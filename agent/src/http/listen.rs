@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use tokio::net::UnixListener;
 
 use crate::config::HttpAddress;
-use agent_env::{BoxStream, Listener, Net};
+use agent_env::{BoxStream, Listener, Net, RetryingListener};
 
 /// The API cannot listen on an address.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +39,8 @@ pub async fn bind(
         let listener = match address {
             HttpAddress::Tcp(at) => net.listen(*at).await,
             HttpAddress::Unix(path) => {
-                UnixSocket::bind(path).map(|socket| Box::new(socket) as Box<dyn Listener>)
+                let socket = UnixSocket::bind(path).map(RetryingListener::new);
+                socket.map(|socket| Box::new(socket) as Box<dyn Listener>)
             }
         };
         listeners.push(listener.map_err(|source| BindError {

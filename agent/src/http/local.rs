@@ -38,6 +38,7 @@ impl From<local::Error> for Error {
             local::Error::NoScripts
             | local::Error::NoScriptsInFiles
             | local::Error::NoTtl(_)
+            | local::Error::Read { .. }
             | local::Error::Disk { .. } => Self::internal(text),
         }
     }

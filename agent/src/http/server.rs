@@ -8,7 +8,6 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, ready};
 use hyper::StatusCode;
 use serde::Serialize;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -22,17 +21,15 @@ use super::response::{self, Response, Value};
 use super::response_cache::{ResponseCache, WeakResponseCache};
 use super::route::{self, ENDPOINTS, PathMatch, Route, match_path};
 use super::{Api, Process, Settings, connection, kv, listen, near_sort, pages, restrictions};
-use crate::connection_limit::{ConnectionLimit, ConnectionPermit};
+use crate::connection_limit::{ConnectionLimit, ConnectionPermit, refuse};
 use crate::metrics::{Metrics, Timer};
 use crate::node;
 use agent_acl::SharedResolvedToken;
-use agent_env::{BoxStream, Env, Listener, Random};
+use agent_env::{Env, Listener, Random};
 use agent_state::{Command, Outcome};
 
 /// Pause after a failed accept. The process is usually out of file descriptors, and an immediate retry would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long a refused client may take to read the response.
-const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of open connections of all clients together. More are refused with 429.
 const MAX_CONNECTIONS: u32 = 65_536;
@@ -194,7 +191,7 @@ impl<A: Api> Server<A> {
                             let server = self.clone();
                             connections.spawn(connection::serve(server, stream, from, permit))
                         }
-                        None => connections.spawn(refuse(stream)),
+                        None => connections.spawn(refuse(stream, REFUSAL)),
                     };
                 }
                 Err(error) => {
@@ -496,18 +493,4 @@ fn add_slash(request: &Request) -> Response {
     let (path, query) = (&request.path, request.params.to_query());
     response.set("Location", Value::Text(format!("{path}/{query}")));
     response
-}
-
-/// Sends [`REFUSAL`] before closing a connection.
-async fn refuse(mut stream: BoxStream) {
-    let response = async {
-        stream.write_all(REFUSAL.as_bytes()).await?;
-        stream.shutdown().await?;
-        // Closing with unread input would reset the connection, and the client might not see the response.
-        let mut rest = [0; 1024];
-        while stream.read(&mut rest).await? > 0 {}
-        std::io::Result::Ok(())
-    };
-    // The connection is closed even if the client did not read the response.
-    let _ = tokio::time::timeout(REFUSAL_TIMEOUT, response).await;
 }

@@ -23,6 +23,7 @@ impl Local {
             .persistence
             .as_ref()
             .map(Persistence::load)
+            .transpose()?
             .unwrap_or_default();
         let persisted = found.services.iter().map(RawDefinition::to_service);
         let persisted: Vec<ServiceDefinition> = persisted.filter_map(Result::ok).collect();

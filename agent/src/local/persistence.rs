@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::Error;
 use super::maintenance::maintenance;
 use crate::service_definition::{CheckDefinition, Kind, RawDefinition};
-use agent_env::{Disk, text_file, write_atomic};
+use agent_env::{Disk, Shortage, text_file, write_atomic};
 use agent_state::CheckStatus;
 
 /// Longest file name in bytes. File systems allow 255, and `.tmp` is appended.
@@ -67,30 +67,33 @@ impl Persistence {
     }
 
     /// Reads all files. Unreadable ones are logged and left in place.
-    pub(super) fn load(&self) -> PersistedState {
+    ///
+    /// # Errors
+    /// A shortage of descriptors or memory: an agent that went on without these services would deregister them.
+    pub(super) fn load(&self) -> Result<PersistedState, Error> {
         let raw = |document: Document| match document.version {
             VERSION => Ok(RawDefinition::persisted(document.definition)),
             other => Err(format!(
                 "written in version {other}, understood up to {VERSION}"
             )),
         };
-        PersistedState {
-            services: self.read_all(&self.services, raw),
-            checks: self.read_all(&self.checks, raw),
-            states: self.read_all(&self.states, Ok),
-        }
+        Ok(PersistedState {
+            services: self.read_all(&self.services, raw)?,
+            checks: self.read_all(&self.checks, raw)?,
+            states: self.read_all(&self.states, Ok)?,
+        })
     }
 
     fn read_all<T: serde::de::DeserializeOwned, U>(
         &self,
         folder: &Path,
         convert: impl Fn(T) -> Result<U, String>,
-    ) -> Vec<U> {
-        let Ok(names) = self.disk.read_dir(folder) else {
-            return Vec::new();
+    ) -> Result<Vec<U>, Error> {
+        let Ok(names) = unless_shortage(folder, self.disk.read_dir(folder))? else {
+            return Ok(Vec::new());
         };
-        let read = |path: &Path| {
-            let bytes = self.disk.read(path).map_err(|e| e.to_string())?;
+        let parse = |bytes: io::Result<Vec<u8>>| {
+            let bytes = bytes.map_err(|e| e.to_string())?;
             let text = text_file::decode(bytes).map_err(|e| e.to_string())?;
             let value = serde_json::from_str(&text).map_err(|e| e.to_string())?;
             convert(value)
@@ -104,14 +107,14 @@ impl Persistence {
             if is_leftover || path == self.states || path.extension().is_some_and(|e| e == "tmp") {
                 continue;
             }
-            match read(&path) {
+            match parse(unless_shortage(&path, self.disk.read(&path))?) {
                 Ok(value) => found.push(value),
                 Err(error) => {
                     tracing::warn!(target: "agent", "ignoring {}: {error}", path.display());
                 }
             }
         }
-        found
+        Ok(found)
     }
 
     pub(super) fn save_service(&self, id: &str, raw: &RawDefinition) -> Result<(), Error> {
@@ -165,6 +168,17 @@ impl Persistence {
             true => self.disk.remove_file(&path),
             false => Ok(()),
         }
+    }
+}
+
+/// Turns a shortage into an error, and leaves other results as they are.
+fn unless_shortage<T>(path: &Path, result: io::Result<T>) -> Result<io::Result<T>, Error> {
+    match result {
+        Err(source) if Shortage::of(&source).is_some() => Err(Error::Read {
+            path: path.to_owned(),
+            source,
+        }),
+        other => Ok(other),
     }
 }
 

@@ -7,8 +7,10 @@ use tokio::time::Instant;
 
 use super::table::{is_local_alias, missing, worst};
 use super::{Local, Servers, probe};
+use crate::connection_limit::LimitWarning;
 use crate::rpc::{ReadOptions, Reply};
 use crate::service_definition::{CheckDefinition, Kind};
+use agent_env::{DescriptorPermit, DescriptorUse, Env};
 use agent_state::{Answer, CheckStatus, Query};
 
 /// Maximum duration of a blocking query for an alias of another node.
@@ -19,6 +21,12 @@ const ALIAS_RETRY: Duration = Duration::from_secs(5);
 
 /// Pause after an error at a deregistration, which prevents a busy loop. All timers wait for it.
 const DEREGISTER_PAUSE: Duration = Duration::from_secs(1);
+
+/// Interval at which a check looks for free descriptors.
+const DESCRIPTOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Descriptors of a check that runs a program: two pipes and the process.
+const PROGRAM_DESCRIPTORS: u32 = 3;
 
 /// Maximum sleep if no deadline is pending.
 const NEVER: Duration = Duration::from_secs(3600);
@@ -43,9 +51,28 @@ pub(super) async fn check(local: Local, definition: Arc<CheckDefinition>) {
     let interval = u64::try_from(definition.interval.as_micros()).unwrap_or(u64::MAX);
     tokio::time::sleep(Duration::from_micros(random.below(interval))).await;
     loop {
+        let permit = wait_for_descriptors(&local.inner.env, &definition.kind).await;
         let (status, output) = probe::run(&local.inner.env, &definition, output_max).await;
+        drop(permit);
         local.report(&definition.id, status, &output);
         tokio::time::sleep(definition.interval).await;
+    }
+}
+
+/// Delays a check while the agent has no descriptors for it, which says nothing about the service.
+async fn wait_for_descriptors(env: &Env, kind: &Kind) -> DescriptorPermit {
+    static WARNING: LimitWarning = LimitWarning::new();
+    let count = match kind {
+        Kind::Script { .. } | Kind::OsService { .. } => PROGRAM_DESCRIPTORS,
+        _ => 1,
+    };
+    let descriptors = env.net.descriptors();
+    loop {
+        if let Some(permit) = descriptors.take_several(DescriptorUse::Check, count) {
+            return permit;
+        }
+        WARNING.log("delaying health checks", &descriptors);
+        tokio::time::sleep(DESCRIPTOR_POLL_INTERVAL).await;
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::{Error, Node, Server};
 use crate::rpc::{Request, Response};
+use agent_env::Shortage;
 use agent_raft::{RaftId, Status};
 
 /// Time between two attempts to transfer leadership.
@@ -47,15 +48,20 @@ impl Node {
             let changed = match lacking {
                 None => room.changed().await,
                 Some(why) => {
+                    let (shortage, why) = Shortage::parse_reason(&why);
                     tracing::error!(
                         target: "raft",
-                        "no room on the disk: this server takes no writes and does not lead until there is: {why}"
+                        "{shortage}: this server takes no writes and does not lead until that is over: {why}; {}",
+                        shortage.remedy()
                     );
                     let filled = room.wait_for(|room| room.lacking().is_none());
                     tokio::select! {
                         found = filled => {
                             if found.is_ok() {
-                                tracing::info!(target: "raft", "there is room on the disk again");
+                                match shortage {
+                                    Shortage::DiskSpace => tracing::info!(target: "raft", "there is room on the disk again"),
+                                    _ => tracing::info!(target: "raft", "no longer {shortage}"),
+                                }
                             }
                             found.map(drop)
                         }
@@ -78,7 +84,7 @@ impl Node {
             // Without a suitable voter, it tries again later.
             if let Some(id) = self.first_with_room(server, &status).await {
                 let name = status.peers.get(&id).map_or("?", |node| &node.name);
-                tracing::info!(target: "consul", "transferring leadership, the disk is full: to={name}");
+                tracing::info!(target: "consul", "transferring leadership, the log cannot grow: to={name}");
                 if let Err(error) = server.consensus.transfer_leader(id, TRANSFER_TIMEOUT).await {
                     tracing::warn!(target: "consul", "failed to transfer leadership: {error}");
                 }
@@ -109,8 +115,10 @@ pub(super) fn info(server: &Server) -> BTreeMap<String, String> {
     let room = server.consensus.disk_space();
     let room = room.borrow();
     let lacking = room.lacking().unwrap_or_default();
+    let is_disk = |why| Shortage::parse_reason(why).0 == Shortage::DiskSpace;
+    let is_full = room.lacking().is_some_and(is_disk);
     BTreeMap::from([
-        ("disk_full".to_owned(), room.lacking().is_some().to_string()),
+        ("disk_full".to_owned(), is_full.to_string()),
         ("disk_full_reason".to_owned(), lacking.to_owned()),
     ])
 }

@@ -15,16 +15,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Node;
 use super::certify::CertificateRequests;
-use crate::connection_limit::ConnectionLimit;
+use crate::connection_limit::{ConnectionLimit, HandshakeSlot, ServerPort};
+use crate::leader::peers::server_addr;
 use crate::rpc::{Request, Response};
 use crate::tls::{Peer, Tls};
 use agent_env::{BoxStream, Listener};
 use agent_raft::Service;
 use agent_raft::transport::{self, Handler, IncomingCall, Purpose, REPLACED_TIME_MAX};
 use agent_types::ReportedErrors;
-
-/// Most open connections. A cluster has at most a few thousand clients, with one or two connections each.
-const CONNECTIONS_MAX: u32 = 8192;
 
 /// Most open connections of clients without a certificate, which are unauthenticated, and the time limit of each.
 /// Clients over the limit retry after a random pause.
@@ -71,7 +69,8 @@ impl DroppedConnections {
     fn note_over_limit(&self, from: SocketAddr, max: u32) {
         self.too_many.fetch_add(1, Ordering::Relaxed);
         let why = format!(
-            "too many open connections: the limits are {max} from one address (limits.rpc_max_conns_per_client) and {CONNECTIONS_MAX} in total"
+            "too many open connections: the limits are {max} from one address (limits.rpc_max_conns_per_client) and {} in total",
+            ServerPort::CONNECTIONS_MAX
         );
         if self.reported.is_new(from.ip(), &why) {
             tracing::warn!(target: "rpc", "dropped a connection of {from}: {why}");
@@ -168,7 +167,8 @@ pub(super) async fn serve(
     requests: Handle,
 ) {
     let dropped = node.inner.dropped.clone();
-    let limit = ConnectionLimit::new(CONNECTIONS_MAX);
+    let limit = ConnectionLimit::new(ServerPort::CONNECTIONS_MAX);
+    let port = ServerPort::new(node.env().net.descriptors());
     let mut connections = tokio::task::JoinSet::new();
     loop {
         let (stream, from) = tokio::select! {
@@ -194,8 +194,9 @@ pub(super) async fn serve(
             from,
         });
         let (service, dropped) = (service.clone(), dropped.clone());
+        let (slot, port) = (port.begin_handshake().await, port.clone());
         connections.spawn(async move {
-            if let Err(error) = connection(stream, &calls, &service, &requests).await {
+            if let Err(error) = connection(stream, slot, &port, &calls, &service, &requests).await {
                 dropped.note(from, &error);
             }
             drop(permit);
@@ -205,6 +206,8 @@ pub(super) async fn serve(
 
 async fn connection(
     stream: BoxStream,
+    slot: HandshakeSlot,
+    port: &ServerPort,
     calls: &Arc<Calls>,
     service: &Arc<Service>,
     requests: &Handle,
@@ -225,11 +228,24 @@ async fn connection(
         let (connection, purpose) = transport::accept(stream, versions, cluster).await?;
         Ok((connection, purpose, peer))
     };
-    let (connection, purpose, peer) = tokio::time::timeout(handshake_timeout, handshake)
+    let (connection, purpose, peer) = tokio::time::timeout(handshake_timeout, slot.run(handshake))
         .await
+        .unwrap_or(None)
         .unwrap_or(Err(transport::Error::Timeout(handshake_timeout)))?;
     if let Some(why) = refusal(tls, peer, purpose) {
         return Err(transport::Error::Protocol(why.to_owned()));
+    }
+    let is_server = || {
+        let members = calls.node.members();
+        let mut servers = members.iter().filter_map(|member| server_addr(member));
+        servers.any(|server| server.ip() == calls.from.ip())
+    };
+    let is_call = matches!(purpose, Purpose::Call | Purpose::Certify);
+    let call_slot = is_call.then(|| port.admit_calls(is_server));
+    if matches!(call_slot, Some(None)) {
+        let dropped = &calls.node.inner.dropped;
+        dropped.too_many.fetch_add(1, Ordering::Relaxed);
+        return Ok(());
     }
     let outdated = settings.until_outdated(calls.clone(), peer, purpose);
     match purpose {

@@ -35,7 +35,8 @@ pub(super) fn not_ready(node: &Node) -> Option<String> {
 
 fn server_not_ready(server: &Server) -> Option<String> {
     if let Some(why) = server.consensus.disk_space().borrow().lacking() {
-        return Some(format!("no room on the disk: {why}"));
+        let (shortage, why) = agent_env::Shortage::parse_reason(why);
+        return Some(format!("{shortage}: {why}"));
     }
     let status = server.consensus.status();
     if !status.steady_voters.contains(&status.id) {

@@ -19,6 +19,7 @@ use agent_raft::transport;
 use agent_state::{Command, Outcome, Query, Session, Stamped};
 
 mod answer;
+mod local_shortage;
 mod read_index;
 mod remote_datacenter;
 mod server;
@@ -476,7 +477,10 @@ impl Node {
             Ok(answered) => Some(answered),
             Err(transport::Error::Busy(_)) => Some(Response(Err(Error::Busy))),
             // The server has not received the request, so another attempt cannot apply it twice.
-            Err(error) if error.never_sent() => None,
+            Err(error) if error.never_sent() => {
+                local_shortage::report(&error);
+                None
+            }
             Err(error) => {
                 tracing::debug!(target: "rpc", "request to {server} failed: {error}");
                 let lost = matches!(error, transport::Error::Lost(_));

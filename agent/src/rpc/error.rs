@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use agent_env::Shortage;
+
 /// Why a request to the cluster failed. Append only: the variant's number is its wire form.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Error {
@@ -29,8 +31,8 @@ pub enum Error {
     /// The server is shutting down, or stopped after a storage error.
     #[error("agent is shutting down")]
     ShuttingDown,
-    /// The leader's disk is full. Nothing was proposed.
-    #[error("no room on the leader's disk: {0}")]
+    /// The leader's log cannot grow, with a [`Shortage::reason`]. Nothing was proposed.
+    #[error("{}", no_room(.0))]
     NoRoom(String),
     /// This node or the leader has reached its limit of concurrent requests. Nothing was done.
     #[error("too many requests are under way, try again later")]
@@ -56,4 +58,11 @@ pub enum Error {
     /// This agent's own rate of requests to servers is exceeded (`limits.rpc_rate`). Nothing was done.
     #[error("RPC rate limit exceeded")]
     CallRateExceeded,
+}
+
+fn no_room(reason: &str) -> String {
+    match Shortage::parse_reason(reason) {
+        (Shortage::DiskSpace, why) => format!("no room on the leader's disk: {why}"),
+        (shortage, why) => format!("the leader is {shortage}: {why}"),
+    }
 }

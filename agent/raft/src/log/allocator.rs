@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use super::error::Error;
 use super::segment::{self, Header, Segment};
-use super::space::{SpaceReporter, is_full};
+use super::space::SpaceReporter;
 use super::spares::{self, Spares};
-use agent_env::{Disk, File};
+use crate::shortage;
+use agent_env::{Disk, File, Shortage};
 
 /// Bytes of zeros per write.
 const FILL_BYTES: usize = 256 * 1024;
@@ -32,7 +33,7 @@ const UNSYNCED_BYTES_MAX: u64 = 1024 * 1024;
 /// Average size of batches from which on segments are not filled with zeros.
 const LARGE_BATCH_BYTES: u64 = 64 * 1024;
 
-/// Interval between attempts to allocate a segment on a full disk.
+/// Interval between attempts to allocate a segment in a shortage.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How the space of a segment is allocated ahead of need.
@@ -61,9 +62,15 @@ pub(super) struct SegmentAllocator {
     segment_bytes: u64,
     spares: Arc<Spares>,
     preparing: Option<JoinHandle<io::Result<()>>>,
-    /// Whether the allocation failed for another reason than a full disk. It is then repeated only when the file is
+    /// Whether the allocation failed for another reason than a shortage. It is then repeated only when the file is
     /// needed.
     gave_up: bool,
+    /// Whether a name has changed since the folder was synced.
+    has_unsynced_name: bool,
+    /// A new segment that waits for that sync.
+    created: Option<Segment>,
+    /// The file of a purged segment that waits for that sync.
+    recycled: Option<PathBuf>,
     stop: Arc<AtomicBool>,
     space: SpaceReporter,
 }
@@ -84,6 +91,9 @@ impl SegmentAllocator {
             spares,
             preparing: None,
             gave_up: false,
+            has_unsynced_name: false,
+            created: None,
+            recycled: None,
             stop: Arc::default(),
             space,
         };
@@ -95,7 +105,7 @@ impl SegmentAllocator {
         Ok(allocator)
     }
 
-    /// Ensures that a file is ready or being created. On a full disk, it retries until there is space and reports to
+    /// Ensures that a file is ready or being created. In a shortage, it retries until that is over and reports to
     /// [`SpaceReporter`]. Other errors are harmless: the file is created again when it is needed.
     pub(super) fn prepare(&mut self, allocation: Allocation) {
         self.collect();
@@ -139,19 +149,42 @@ impl SegmentAllocator {
     }
 
     /// Creates the segment that `header` describes. Contents and name are durable on return.
+    ///
+    /// After a shortage, the segment may exist already. The next call must have the same header, and nothing may be
+    /// written to the segment before it meanwhile.
     pub(super) fn create(&mut self, header: &Header) -> Result<Segment, Error> {
-        self.collect();
-        self.gave_up = false;
+        let segment = match self.created.take() {
+            Some(created) => created,
+            None => {
+                self.collect();
+                self.gave_up = false;
+                self.sync_names()?;
+                let spare = self.spares.take();
+                let created = self.create_file(header, spare.as_deref());
+                if let (Err(_), Some(unused)) = (&created, spare) {
+                    self.spares.add(unused);
+                }
+                let created = created?;
+                self.has_unsynced_name = true;
+                created
+            }
+        };
+        if let Err(error) = self.sync_names() {
+            self.created = Some(segment);
+            return Err(error);
+        }
+        Ok(segment)
+    }
+
+    /// Writes the header to a spare or a new file, and gives that the name of its segment.
+    fn create_file(&self, header: &Header, spare: Option<&Path>) -> Result<Segment, Error> {
         let path = segment::path(&self.folder, header.number);
         let failed = |source| Error::CreateSegment {
             path: path.clone(),
             source,
         };
-        let (temporary, file) = match self.spares.take() {
-            Some(spare) => {
-                let file = self.disk.open(&spare).map_err(failed)?;
-                (spare, file)
-            }
+        let (temporary, file) = match spare {
+            Some(spare) => (spare.to_owned(), self.disk.open(spare).map_err(failed)?),
             None => {
                 let temporary = self.next_path();
                 let file = self.disk.create(&temporary).map_err(failed)?;
@@ -171,7 +204,6 @@ impl SegmentAllocator {
             source,
         })?;
         self.disk.rename(&temporary, &path).map_err(failed)?;
-        sync_folder(&*self.disk, &self.folder)?;
         Ok(Segment {
             path,
             file,
@@ -180,9 +212,9 @@ impl SegmentAllocator {
         })
     }
 
-    /// Keeps the file of a purged segment as a spare one, or removes it.
+    /// Keeps the file of a purged segment as a spare one, or removes it. After an error, it is unchanged.
     ///
-    /// Durable on return: after a reuse, the file must not reappear under its old name.
+    /// [`SegmentAllocator::sync_names`] must succeed before the next one is recycled, or a crash could leave a gap.
     pub(super) fn recycle(&mut self, segment: &Segment) -> Result<(), Error> {
         self.collect();
         let failed = |source| Error::RemoveSegment {
@@ -194,12 +226,29 @@ impl SegmentAllocator {
         let is_wanted = self.preparing.is_some() && self.space.is_lacking();
         if !is_wanted && len == self.segment_bytes && !self.spares.are_enough() {
             let spare = spares::recycled(&segment.path);
-            self.disk.rename(&segment.path, &spare).map_err(failed)?;
-            self.spares.add(spare);
+            match self.disk.rename(&segment.path, &spare) {
+                Ok(()) => self.recycled = Some(spare),
+                // A new name can need space, and a removal frees some.
+                Err(error) if Shortage::of(&error).is_some() => remove(&*self.disk, &segment.path)?,
+                Err(error) => return Err(failed(error)),
+            }
         } else {
             remove(&*self.disk, &segment.path)?;
         }
-        sync_folder(&*self.disk, &self.folder)
+        self.has_unsynced_name = true;
+        Ok(())
+    }
+
+    /// Makes changed names durable. Only then is a recycled file reused: it must not reappear under its old name.
+    pub(super) fn sync_names(&mut self) -> Result<(), Error> {
+        if self.has_unsynced_name {
+            sync_folder(&*self.disk, &self.folder)?;
+            self.has_unsynced_name = false;
+            if let Some(spare) = self.recycled.take() {
+                self.spares.add(spare);
+            }
+        }
+        Ok(())
     }
 
     fn preparing_path(&self) -> PathBuf {
@@ -237,18 +286,18 @@ struct Preparation {
 impl Preparation {
     fn run(self) -> io::Result<()> {
         loop {
-            match self.attempt() {
-                Err(error) if is_full(&error) => {
-                    // The incomplete file would take up the last free space.
-                    self.disk.remove_file(&self.temporary)?;
-                    let why = format!("cannot write {}: {error}", self.temporary.display());
-                    self.space.set_next(Some(why));
-                }
-                result => {
-                    self.space.set_next(None);
-                    return result;
-                }
+            let result = self.attempt();
+            let lacking = result.as_ref().err().and_then(|error| {
+                let why = format!("cannot write {}: {error}", self.temporary.display());
+                Some(shortage::of_temporary_file(error)?.reason(&why))
+            });
+            if lacking.is_none() {
+                self.space.set_next(None);
+                return result;
             }
+            // The incomplete file would take up the last free space. Without inodes or descriptors there is none.
+            let _ = self.disk.remove_file(&self.temporary);
+            self.space.set_next(lacking);
             if self.stop.load(Ordering::Relaxed) {
                 return Err(io::ErrorKind::Interrupted.into());
             }

@@ -6,7 +6,7 @@ use crate::codec;
 
 /// Error of the log. Every error is fatal for a server: it must stop, not retry.
 ///
-/// On a full disk, the log waits until there is space. That is an error only if the log is closed meanwhile.
+/// The log waits out a shortage of disk space, descriptors or memory. That is an error only if the log is closed meanwhile.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The log's folder could not be created.

@@ -3,13 +3,16 @@
 //! A full disk is detected at two points. The next segment is allocated when the current one is half full. If that
 //! fails, the log still has half a segment that is already allocated: enough for votes and accepted entries, and time
 //! to transfer leadership. Only after that do writes fail.
+//!
+//! A shortage of descriptors or memory keeps a segment from being created too, and is handled in the same way.
 
-use std::io;
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
 use super::error::Error;
+use crate::shortage;
+use agent_env::Shortage;
 
 /// Whether the disk has space for the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,7 +24,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Why the log should be given no more entries; `None` while there is space.
+    /// Why the log should be given no more entries; `None` while there is space. It is a [`Shortage::reason`].
     pub fn lacking(&self) -> Option<&str> {
         self.current.as_deref().or(self.next.as_deref())
     }
@@ -64,7 +67,8 @@ impl SpaceReporter {
         self.0.send_if_modified(|space| {
             let part = part(space);
             // Keeps the first reason: the offset in the message differs for each attempt.
-            let changed = part.is_some() != why.is_some();
+            let shortage = |why: Option<&str>| why.map(|why| Shortage::parse_reason(why).0);
+            let changed = shortage(part.as_deref()) != shortage(why.as_deref());
             if changed {
                 *part = why.map(Arc::from);
             }
@@ -73,22 +77,16 @@ impl SpaceReporter {
     }
 }
 
-/// Whether an operation failed only for lack of disk space.
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
-}
-
 impl Error {
-    /// Whether the disk was full before anything was synced, so that the write can be repeated. A failed sync cannot.
-    pub(super) fn is_full(&self) -> bool {
+    /// The shortage that caused the error before anything was synced, so that the operation can be repeated. A failed
+    /// sync cannot.
+    pub(super) fn shortage(&self) -> Option<Shortage> {
         match self {
-            Self::CreateSegment { source, .. } | Self::WriteSegment { source, .. } => {
-                is_full(source)
-            }
-            _ => false,
+            Self::CreateSegment { source, .. }
+            | Self::WriteSegment { source, .. }
+            | Self::RemoveSegment { source, .. } => Shortage::of(source),
+            Self::SyncFolder { source, .. } => shortage::of_directory_sync(source),
+            _ => None,
         }
     }
 }

@@ -21,7 +21,7 @@ use super::shared::Shared;
 use super::{Options, allocator};
 use crate::buffer;
 use crate::types::{LogId, TypeConfig};
-use agent_env::Disk;
+use agent_env::{Disk, Shortage};
 
 /// Most bytes in one write, to limit memory. A single longer record is still written.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
@@ -29,7 +29,7 @@ const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// Least capacity that the write buffer keeps between batches.
 const KEPT_BUFFER_BYTES: usize = 256 * 1024;
 
-/// Interval between attempts to write on a full disk.
+/// Interval between attempts to write in a shortage.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Notifies a caller once the records queued before it are durable.
@@ -84,7 +84,7 @@ pub(super) struct Writer {
     buffer: Vec<u8>,
     /// The batch in the buffer, if the disk was full: it is written again at the same offset.
     unwritten: Option<Batch>,
-    /// Whether the disk was full at the last attempt.
+    /// Whether the last attempt met a shortage.
     blocked: bool,
 }
 
@@ -165,13 +165,14 @@ impl Writer {
                     tokio::time::sleep(latency).await;
                 }
                 if let Err(error) = self.step() {
-                    if !error.is_full() || self.shared.is_closing() {
+                    let Some(shortage) = error.shortage().filter(|_| !self.shared.is_closing())
+                    else {
                         return self.fail(error);
-                    }
+                    };
                     if let Err(error) = self.recycle_purged(|_| false) {
                         return self.fail(error);
                     }
-                    self.wait_for_disk_space(&error).await;
+                    self.wait_out(shortage, &error).await;
                 }
             }
             // Writes go first: a segment takes as long as a few of them.
@@ -188,10 +189,12 @@ impl Writer {
         }
     }
 
-    /// Waits for disk space. Nothing has been synced or acknowledged, so the same batch can be written again.
-    async fn wait_for_disk_space(&mut self, error: &Error) {
+    /// Pauses in a shortage. Nothing has been synced or acknowledged, so the same batch can be written again.
+    async fn wait_out(&mut self, shortage: Shortage, error: &Error) {
         self.blocked = true;
-        self.shared.space().set_current(Some(error.to_string()));
+        self.shared
+            .space()
+            .set_current(Some(shortage.reason(error)));
         if self.disk.wants_threads() {
             std::thread::sleep(RETRY_INTERVAL);
         } else {
@@ -205,7 +208,7 @@ impl Writer {
         match self.step() {
             Ok(()) => {}
             // The log is complete without the marker.
-            Err(error) if error.is_full() => {}
+            Err(error) if error.shortage().is_some() => {}
             Err(error) => return self.fail(error),
         }
         if let Err(error) = self.recycle_purged(|_| false) {
@@ -370,17 +373,27 @@ impl Writer {
         Ok(())
     }
 
-    /// Recycles the segments whose entries are all purged, oldest first, until `has_to_stop` after one of them.
+    /// Recycles the segments whose entries are all purged, oldest first, until `has_to_stop` after one of them. In a
+    /// shortage, the rest is left for the next call.
     fn recycle_purged(&mut self, has_to_stop: impl Fn(&Shared) -> bool) -> Result<(), Error> {
+        match self.try_recycle_purged(has_to_stop) {
+            Err(error) if error.shortage().is_some() => Ok(()),
+            result => result,
+        }
+    }
+
+    fn try_recycle_purged(&mut self, has_to_stop: impl Fn(&Shared) -> bool) -> Result<(), Error> {
         let Some(purged) = self.durably_purged else {
             return Ok(());
         };
-        while let Some(oldest) = self
-            .older
-            .pop_front_if(|used| used.max_index.is_none_or(|max| max <= purged.index))
-        {
+        self.allocator.sync_names()?;
+        let is_purged = |used: &&SegmentUse| used.max_index.is_none_or(|max| max <= purged.index);
+        while let Some(oldest) = self.older.front().filter(is_purged) {
             self.shared.remove_file(oldest.segment.number);
             self.allocator.recycle(&oldest.segment)?;
+            // Closed first, which frees a descriptor for the sync.
+            self.older.pop_front();
+            self.allocator.sync_names()?;
             if has_to_stop(&self.shared) {
                 break;
             }

@@ -1,6 +1,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::shortage;
+use agent_env::Shortage;
+
 /// Error when saving or reading a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -115,6 +118,15 @@ impl Error {
             path: path.to_owned(),
             offset,
             reason: reason.into(),
+        }
+    }
+
+    /// The shortage that caused the error, so that the operation can be repeated. A failed sync cannot.
+    pub(crate) fn shortage(&self) -> Option<Shortage> {
+        match self {
+            Self::Sync { .. } => None,
+            Self::SyncFolder { source, .. } => shortage::of_directory_sync(source),
+            other => Shortage::of(other),
         }
     }
 

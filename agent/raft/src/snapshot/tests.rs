@@ -1,7 +1,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::log::{self, LogStore, is_full};
+use crate::log::{self, LogStore};
+use crate::shortage::is_disk_full;
 use crate::types::PeerNode;
 use agent_env::{Keep, MemoryDisk, RealDisk, SeededRandom};
 
@@ -242,7 +243,7 @@ fn a_snapshot_that_lacks_room_has_the_spare_files_of_the_log_removed() {
         disk.set_capacity(Some(disk.bytes() + 1000));
         let store = open(&disk);
         let error = store.save(&meta(1, 5), body(1)).unwrap_err();
-        assert!(is_full(&error.into()));
+        assert!(is_disk_full(&error.into()));
 
         store.may_remove(log.spares());
         store.save(&meta(1, 5), body(1)).unwrap();

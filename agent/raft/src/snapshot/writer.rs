@@ -6,7 +6,7 @@ use super::{
     Error, MAGIC, Meta, Name, PREFIX_BYTES, SECTION_BYTES_MAX, SnapshotFile, SnapshotStore,
     TRAILER_BYTES, VERSION,
 };
-use crate::log::is_full;
+use crate::shortage::is_disk_full;
 use agent_env::File;
 
 /// Number of bytes that are buffered before they are written.
@@ -94,7 +94,7 @@ impl SnapshotWriter {
     /// Completes the snapshot and adds it to the store, durably.
     ///
     /// # Errors
-    /// A file operation failed. No snapshot was added then, unless only removing an old one failed.
+    /// A file operation failed. The snapshot may have been added all the same, but is not known to be durable.
     pub fn finish(self) -> Result<SnapshotFile, Error> {
         self.stage()?.publish()
     }
@@ -135,10 +135,12 @@ impl SnapshotWriter {
     fn flush(&mut self) -> Result<(), Error> {
         let write = || self.file.write_all_at(&self.buffer, self.written);
         write()
-            .or_else(|error| match is_full(&error) && self.store.make_room()? {
-                true => write(),
-                false => Err(error),
-            })
+            .or_else(
+                |error| match is_disk_full(&error) && self.store.make_room()? {
+                    true => write(),
+                    false => Err(error),
+                },
+            )
             .map_err(|source| Error::Write {
                 path: self.path.clone(),
                 offset: self.written,
@@ -157,18 +159,29 @@ impl SnapshotWriter {
 pub struct Staged(SnapshotWriter);
 
 impl Staged {
-    /// Adds the snapshot to the store, durably.
+    /// Adds the snapshot to the store, durably, and removes the oldest ones beyond the number to keep.
     ///
     /// # Errors
-    /// A file operation failed. No snapshot was added then, unless only removing an old one failed.
-    pub fn publish(self) -> Result<SnapshotFile, Error> {
-        let mut writer = self.0;
-        let path = writer.store.inner.publish(&writer.path, writer.name)?;
-        writer.finished = true;
+    /// A file operation failed. The snapshot may have been added all the same, but is not known to be durable.
+    pub fn publish(mut self) -> Result<SnapshotFile, Error> {
+        self.try_publish()
+    }
+
+    /// As [`Staged::publish`]. After a shortage, another call continues where this one stopped.
+    pub(crate) fn try_publish(&mut self) -> Result<SnapshotFile, Error> {
+        let writer = &mut self.0;
+        let store = &writer.store.inner;
+        let _names = store.lock_names();
+        if !writer.finished {
+            writer.path = store.rename(&writer.path, writer.name)?;
+            writer.finished = true;
+        }
+        store.sync_folder()?;
+        store.remove_old()?;
         let latest = &writer.store.inner.latest_bytes;
         latest.store(writer.written, Ordering::Relaxed);
         Ok(SnapshotFile {
-            path,
+            path: writer.path.clone(),
             file: writer.file.clone(),
             meta: Arc::new(writer.meta.clone()),
             body_start: writer.body_start,

@@ -15,6 +15,7 @@ use super::reload::Reloader;
 use super::watches::Watches;
 use crate::cli::version::BUILD_DATE;
 use crate::config::Config;
+use crate::connection_limit::{LimitedListener, Protocol};
 use crate::dns;
 use crate::http::{self, Build, InProcess, Parts, Process, Server};
 use crate::log::{Log, Monitor};
@@ -46,9 +47,13 @@ pub(super) struct Api {
 
 /// Binds all addresses, before the node is started, so that an address in use is reported without side effects.
 pub(super) async fn bind(env: &Env, config: &Config) -> anyhow::Result<Bound> {
+    let limited = |listeners: Vec<_>, protocol| {
+        let limit = |listener| LimitedListener::boxed(listener, env.net.descriptors(), protocol);
+        listeners.into_iter().map(limit).collect()
+    };
     Ok(Bound {
-        http: http::bind(&*env.net, &config.http).await?,
-        https: http::bind(&*env.net, &config.https).await?,
+        http: limited(http::bind(&*env.net, &config.http).await?, Protocol::Http),
+        https: limited(http::bind(&*env.net, &config.https).await?, Protocol::Https),
         dns: dns::bind(&*env.net, &config.dns.addresses).await?,
     })
 }

@@ -1,14 +1,58 @@
 //! The tokio runtimes of an agent.
 
 use std::io;
+use std::sync::RwLock;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
+/// Time after which an idle thread of a blocking pool ends.
+const THREAD_IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
+
+/// Interval at which a blocking pool is given work, so that its last thread never ends.
+const THREAD_USE_INTERVAL: Duration = Duration::from_secs(1500);
+
+/// Threads that must be available when a runtime is created: one for its blocking pool, and one for Raft or the log.
+const THREADS_NEEDED: usize = 2;
+
 /// Creates the single-threaded runtime for everything but Raft: HTTP, DNS, gossip and background tasks.
 pub(super) fn main() -> io::Result<Runtime> {
-    Builder::new_current_thread().enable_all().build()
+    single_threaded()
+}
+
+/// Creates a runtime whose blocking pool always has a thread.
+///
+/// When tokio cannot start a thread for blocking work, it queues the work if the pool has another one, and else panics.
+fn single_threaded() -> io::Result<Runtime> {
+    check_threads()?;
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .thread_keep_alive(THREAD_IDLE_TIME_MAX)
+        .build()?;
+    runtime.spawn_blocking(|| ());
+    runtime.spawn(async {
+        loop {
+            tokio::time::sleep(THREAD_USE_INTERVAL).await;
+            tokio::task::spawn_blocking(|| ());
+        }
+    });
+    Ok(runtime)
+}
+
+/// Fails unless [`THREADS_NEEDED`] more threads can run at once.
+fn check_threads() -> io::Result<()> {
+    let gate = RwLock::new(());
+    std::thread::scope(|scope| {
+        let closed = gate.write();
+        let start = |_| std::thread::Builder::new().spawn_scoped(scope, || drop(gate.read()));
+        let threads: io::Result<Vec<_>> = (0..THREADS_NEEDED).map(start).collect();
+        drop(closed);
+        // The end of the scope would not wait until the threads have exited.
+        threads?.into_iter().for_each(|thread| drop(thread.join()));
+        Ok(())
+    })
 }
 
 /// A thread with its own runtime for Raft and the server port, so that a high load of requests cannot delay heartbeats.
@@ -21,7 +65,7 @@ pub(super) struct RaftThread {
 
 impl RaftThread {
     pub(super) fn start() -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let runtime = single_threaded()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new()

@@ -1,0 +1,162 @@
+//! Tells a transient shortage of a resource from a failure. A shortage is waited out.
+
+use std::error::Error;
+use std::{fmt, io};
+
+use rustix::io::Errno;
+
+/// A resource that the process or the machine has run out of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shortage {
+    /// Blocks, inodes or quota of a file system.
+    DiskSpace,
+    /// File descriptors, of the process or of the machine.
+    Descriptors,
+    /// Memory of the kernel.
+    Memory,
+    /// Threads, or memory for their stacks.
+    Threads,
+}
+
+impl Shortage {
+    const ALL: [Self; 4] = [
+        Self::DiskSpace,
+        Self::Descriptors,
+        Self::Memory,
+        Self::Threads,
+    ];
+
+    /// The shortage that caused an error, by its chain of sources.
+    ///
+    /// A failed `fsync` is never one, whatever its error number: the kernel may have dropped the data. Nor is
+    /// `EADDRNOTAVAIL`, which for a listener means a wrong address; whoever connects retries after any error.
+    pub fn of(error: &(dyn Error + 'static)) -> Option<Self> {
+        let mut found = None;
+        let mut next = Some(error);
+        while let Some(error) = next {
+            if error.is::<SyncFailed>() {
+                return None;
+            }
+            next = match error.downcast_ref::<io::Error>() {
+                Some(error) => {
+                    found = Self::of_io(error).or(found);
+                    // Its `source` would skip the error that it wraps.
+                    error.get_ref().map(|inner| inner as _)
+                }
+                None => error.source(),
+            };
+        }
+        found
+    }
+
+    fn of_io(error: &io::Error) -> Option<Self> {
+        match (error.kind(), Errno::from_io_error(error)) {
+            (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded, _) => Some(Self::DiskSpace),
+            (_, Some(Errno::MFILE | Errno::NFILE)) => Some(Self::Descriptors),
+            (io::ErrorKind::OutOfMemory, _) | (_, Some(Errno::NOBUFS)) => Some(Self::Memory),
+            (_, Some(Errno::AGAIN)) => Some(Self::Threads),
+            _ => None,
+        }
+    }
+
+    /// The text of an error that this shortage caused, in the form in which it is reported and sent to other agents.
+    ///
+    /// For disk space it is the error alone, which is the only form that release 0.2.0 sends.
+    pub fn reason(self, error: &dyn fmt::Display) -> String {
+        match self {
+            Self::DiskSpace => error.to_string(),
+            other => format!("{other}: {error}"),
+        }
+    }
+
+    /// Splits a [`Shortage::reason`] into the shortage and the text of the error.
+    pub fn parse_reason(reason: &str) -> (Self, &str) {
+        let split = |shortage: Self| {
+            let rest = reason.strip_prefix(shortage.text())?;
+            Some((shortage, rest.strip_prefix(": ")?))
+        };
+        let found = Self::ALL.into_iter().find_map(split);
+        found.unwrap_or((Self::DiskSpace, reason))
+    }
+
+    /// What to do about it, as a sentence without a capital letter and a full stop.
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Self::DiskSpace => "free space or inodes, or grow the volume",
+            Self::Descriptors => {
+                "raise the limit of open files (ulimit -n, LimitNOFILE, fs.file-max)"
+            }
+            Self::Memory => "free memory, or raise its limit",
+            Self::Threads => "raise the limit of processes (ulimit -u, TasksMax), or free memory",
+        }
+    }
+
+    fn text(self) -> &'static str {
+        match self {
+            Self::DiskSpace => "no room on the disk",
+            Self::Descriptors => "out of file descriptors",
+            Self::Memory => "out of memory",
+            Self::Threads => "out of threads",
+        }
+    }
+}
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text())
+    }
+}
+
+/// The error of an `fsync` itself, unlike that of opening the directory to sync.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct SyncFailed(io::Error);
+
+/// Marks the error of an `fsync`, so that it does not count as a shortage. Kind and text stay.
+pub(crate) fn sync_failed(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), SyncFailed(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, thiserror::Error)]
+    #[error("cannot open: {source}")]
+    struct Wrapper {
+        source: io::Error,
+    }
+
+    fn wrapped(source: io::Error) -> io::Error {
+        io::Error::other(Wrapper { source })
+    }
+
+    #[test]
+    fn shortages_are_found_through_wrappers_except_in_a_failed_sync() {
+        for (errno, expected) in [
+            (Errno::NOSPC, Some(Shortage::DiskSpace)),
+            (Errno::DQUOT, Some(Shortage::DiskSpace)),
+            (Errno::MFILE, Some(Shortage::Descriptors)),
+            (Errno::NFILE, Some(Shortage::Descriptors)),
+            (Errno::NOMEM, Some(Shortage::Memory)),
+            (Errno::AGAIN, Some(Shortage::Threads)),
+            (Errno::IO, None),
+            (Errno::ROFS, None),
+            (Errno::ADDRNOTAVAIL, None),
+        ] {
+            assert_eq!(Shortage::of(&io::Error::from(errno)), expected, "{errno}");
+            assert_eq!(Shortage::of(&wrapped(errno.into())), expected, "{errno}");
+            let synced = wrapped(sync_failed(errno.into()));
+            assert_eq!(Shortage::of(&synced), None, "{errno}");
+        }
+    }
+
+    #[test]
+    fn a_reason_keeps_its_shortage() {
+        for shortage in Shortage::ALL {
+            let reason = shortage.reason(&"cannot write x: no");
+            let parsed = Shortage::parse_reason(&reason);
+            assert_eq!(parsed, (shortage, "cannot write x: no"));
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Shortages of descriptors and inodes are waited out.
+
+use super::*;
+use crate::shortage::tests::{EIO, EMFILE, ENOSPC, FailingDisk};
+use agent_env::Shortage;
+
+fn open_on(disk: &FailingDisk) -> LogStore {
+    LogStore::open(Arc::new(disk.clone()), Path::new(FOLDER), options(2048)).unwrap()
+}
+
+/// Entries of which 15 fill a segment.
+fn entries(indexes: std::ops::Range<u64>) -> Vec<Entry> {
+    indexes.map(|index| entry(1, index, 100)).collect()
+}
+
+async fn after_power_loss(disk: &FailingDisk, store: LogStore) -> Vec<Entry> {
+    store.close().await;
+    disk.memory.crash(Keep::Nothing);
+    all(&open_on(disk)).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_segment_waits_for_descriptors_and_inodes() {
+    for (operation, errno, has_spares, shortage) in [
+        ("create", EMFILE, false, Shortage::Descriptors),
+        ("create", ENOSPC, false, Shortage::DiskSpace),
+        ("sync_dir", EMFILE, false, Shortage::Descriptors),
+        ("open", EMFILE, true, Shortage::Descriptors),
+        ("rename", ENOSPC, true, Shortage::DiskSpace),
+    ] {
+        let disk = FailingDisk::new();
+        let mut store = open_on(&disk);
+        append(&mut store, entries(0..60)).await.unwrap();
+        let first = if has_spares { 50 } else { 0 };
+        if has_spares {
+            store.purge(id(1, first - 1)).await.unwrap();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        disk.fail(operation, errno);
+        let (_, mut durable) = submit(&mut store, entries(60..80)).await;
+        let early = tokio::time::timeout(Duration::from_secs(60), &mut durable).await;
+        assert!(early.is_err(), "{operation}: {early:?}");
+        let space = store.disk_space().borrow().clone();
+        let (reported, _) = Shortage::parse_reason(space.lacking().unwrap());
+        assert_eq!(reported, shortage, "{operation}");
+        assert_eq!(store.spares().is_empty(), !has_spares, "{operation}");
+
+        disk.recover();
+        durable.await.unwrap().unwrap();
+        assert_eq!(store.disk_space().borrow().lacking(), None);
+        assert_eq!(after_power_loss(&disk, store).await, entries(first..80));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn purged_segments_are_recycled_after_a_shortage() {
+    for (operation, errno) in [("sync_dir", EMFILE), ("rename", ENOSPC)] {
+        let disk = FailingDisk::new();
+        let mut store = open_on(&disk);
+        append(&mut store, entries(0..60)).await.unwrap();
+        let segments = store.metrics().segments;
+        disk.fail(operation, errno);
+        store.purge(id(1, 49)).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(store.metrics().failure, None, "{operation}");
+        // Its old name could come back after a crash.
+        assert!(store.spares().is_empty(), "{operation}");
+
+        disk.recover();
+        append(&mut store, entries(60..61)).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(store.metrics().segments < segments - 1, "{operation}");
+        append(&mut store, entries(61..120)).await.unwrap();
+        assert_eq!(after_power_loss(&disk, store).await, entries(50..120));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_sync_of_the_directory_is_final() {
+    for errno in [EIO, ENOSPC] {
+        let disk = FailingDisk::new();
+        let mut store = open_on(&disk);
+        disk.fail("sync_dir", errno);
+        let appended = append(&mut store, entries(0..40));
+        let appended = tokio::time::timeout(Duration::from_secs(60), appended).await;
+        assert!(appended.unwrap().is_err());
+        assert!(store.failed().borrow().is_some());
+    }
+}

@@ -1,0 +1,89 @@
+//! Waits out shortages of disk space, descriptors and memory where an error would stop Raft.
+
+use std::io;
+use std::time::Duration;
+
+use super::blocking::run_blocking;
+use super::snapshot::{SnapshotFile, SnapshotStore, Staged};
+use agent_env::Shortage;
+
+/// Interval between attempts.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The pauses between the attempts of one operation.
+pub(super) struct Retries {
+    operation: &'static str,
+    has_warned: bool,
+}
+
+impl Retries {
+    /// `operation` follows "cannot" in the log.
+    pub(super) fn of(operation: &'static str) -> Self {
+        Self {
+            operation,
+            has_warned: false,
+        }
+    }
+
+    /// Logs the first shortage, and waits until the next attempt is due.
+    pub(super) async fn pause(&mut self, shortage: Shortage, error: impl std::fmt::Display) {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            let (operation, remedy) = (self.operation, shortage.remedy());
+            tracing::warn!(target: "raft", "cannot {operation}, retrying: {shortage}: {error}; {remedy}");
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// The shortage that kept a temporary file from being written. A sync that lacks space counts too, as it happens on
+/// file systems that allocate late: the next attempt writes a new file, so nothing depends on the failed one.
+pub(super) fn of_temporary_file(error: &io::Error) -> Option<Shortage> {
+    Shortage::of(error).or_else(|| is_disk_full(error).then_some(Shortage::DiskSpace))
+}
+
+/// The shortage that kept a directory from being opened for a sync. Opening takes no disk space, so a lack of that is
+/// an error of the sync itself.
+pub(super) fn of_directory_sync(error: &io::Error) -> Option<Shortage> {
+    Shortage::of(error).filter(|shortage| *shortage != Shortage::DiskSpace)
+}
+
+/// Whether an operation failed for lack of disk space.
+pub(super) fn is_disk_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
+}
+
+/// As [`Staged::publish`], but waits out a shortage.
+pub(super) async fn publish(mut staged: Staged, threads: bool) -> io::Result<SnapshotFile> {
+    let mut retries = Retries::of("complete a snapshot");
+    loop {
+        let result;
+        (result, staged) = run_blocking(threads, move || (staged.try_publish(), staged)).await?;
+        match result {
+            Ok(file) => return Ok(file),
+            Err(error) => match error.shortage() {
+                Some(shortage) => retries.pause(shortage, error).await,
+                None => return Err(error.into()),
+            },
+        }
+    }
+}
+
+/// As [`SnapshotStore::latest`], but waits out a shortage.
+pub(super) async fn latest(snapshots: &SnapshotStore) -> io::Result<Option<SnapshotFile>> {
+    let mut retries = Retries::of("open the newest snapshot");
+    loop {
+        match snapshots.latest() {
+            Ok(found) => return Ok(found),
+            Err(error) => match error.shortage() {
+                Some(shortage) => retries.pause(shortage, error).await,
+                None => return Err(error.into()),
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;
