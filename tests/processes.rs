@@ -48,6 +48,7 @@ mod shortages;
 mod snapshot_storage;
 mod snapshots;
 mod split_brain;
+mod state_check;
 mod tls;
 mod txn;
 #[path = "wire/main.rs"]

@@ -32,6 +32,7 @@ mod server_addresses;
 mod snapshot;
 mod source_rates;
 mod start;
+mod state_check;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -164,6 +165,8 @@ struct Server {
     logins: login::Logins,
     /// Reads that this server answers as a follower.
     read_indexes: Arc<route::ReadIndexes>,
+    /// Differences between the states of the servers.
+    state_check: state_check::StateCheck,
 }
 
 impl Node {

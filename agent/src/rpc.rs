@@ -3,6 +3,7 @@
 mod cluster;
 mod error;
 mod read;
+mod state_check;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,6 +16,9 @@ use uuid::Uuid;
 pub use cluster::{ClusterHealth, Datacenter, PeerRef, PoolKeys, RaftServer, ServerHealth};
 pub use error::Error;
 pub use read::{Consistency, ReadOptions, Reply};
+pub use state_check::{
+    Finding, Findings, HashAnswer, ServerState, StateHash, StateReport, StateRequest, Verdict,
+};
 
 use crate::ca::{Signed, Update};
 use agent_acl::TokenRules;
@@ -22,6 +26,7 @@ use agent_acl::login::{Login, LoginResponse, OidcMethod, OidcRequest};
 use agent_acl::replication::ReplicationStatus;
 use agent_client::archive::About;
 use agent_gossip::{KeyringOp, UserEvent};
+use agent_raft::RaftId;
 use agent_raft::transport::{self, Pool};
 use agent_state::{Outcome, Query, Session};
 use agent_types::Secret;
@@ -121,6 +126,15 @@ pub enum Request {
     ReplicationStatus,
     /// A step of a login in a browser. Answered by the leader, which remembers the logins that have begun.
     Oidc(Box<OidcRequest>),
+    /// Compares the state of all servers. Answered by the leader.
+    VerifyState,
+    /// A step of such a comparison, between servers.
+    StateCheck {
+        /// Raft id of the receiver: another server may have its address by now.
+        to: RaftId,
+        /// The step.
+        request: StateRequest,
+    },
 }
 
 /// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
@@ -187,6 +201,12 @@ pub enum Answer {
     OidcMethods(Vec<OidcMethod>),
     /// To [`OidcRequest::Start`]: the address of the provider's login page.
     OidcLoginPage(String),
+    /// To [`Request::VerifyState`].
+    StateReport(StateReport),
+    /// To [`StateRequest::Hash`].
+    StateHash(HashAnswer),
+    /// To [`StateRequest::Findings`] and [`StateRequest::Finished`].
+    StateFindings(Findings),
 }
 
 /// The response to a [`Request`] on the wire.

@@ -145,6 +145,7 @@ const ROWS: &[Row] = &[
     ("/v1/operator/raft/peer", "DELETE", "?address=127.0.0.1:1", "", Write),
     ("/v1/operator/raft/transfer-leader", "POST", "", "", Write),
     ("/v1/operator/raft/transfer-leader", "PUT", "", "", Write),
+    ("/v1/operator/raft/verify", "PUT", "", "", Write),
     ("/v1/operator/usage", "GET", "", "", Read),
     ("/v1/operator/keyring", "GET", "", "", Read),
     ("/v1/operator/keyring", "POST", "", r#"{"Key":"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="}"#, Write),

@@ -26,6 +26,7 @@ mod api;
 pub mod archive;
 mod call;
 mod proxy;
+mod state_comparison;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,7 @@ pub use api::{
 pub use call::with_causes;
 use call::{Call, reason};
 use proxy::Proxy;
+pub use state_comparison::{ComparedServer, StateComparison, StateResult};
 pub use stream::Stream;
 
 /// Connect timeout. A refused connection fails at once.

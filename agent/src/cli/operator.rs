@@ -9,6 +9,7 @@ mod list_peers;
 mod remove_peer;
 mod transfer_leader;
 mod usage;
+mod verify;
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Command {
@@ -37,6 +38,8 @@ enum RaftCommand {
     RemovePeer,
     /// Transfers Raft leadership to another server
     TransferLeader,
+    /// Compares the state of all servers
+    Verify,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -79,6 +82,7 @@ async fn run_raft(args: &[String], io: &mut Io<'_>) -> CommandResult {
         RaftCommand::ListPeers => list_peers::run(args, io).await,
         RaftCommand::RemovePeer => remove_peer::run(args, io).await,
         RaftCommand::TransferLeader => transfer_leader::run(args, io).await,
+        RaftCommand::Verify => verify::run(args, io).await,
     }
 }
 

@@ -15,6 +15,7 @@ use crate::node::{
     ClusterObservations, Datacenter, Error as NodeError, Gauge, Node, PeerRef, PoolKeys,
     RaftServer, ReadOptions, Reply, Snapshot, TokenUse,
 };
+use crate::rpc::StateReport;
 use agent_acl::SharedResolvedToken;
 use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcStart};
 use agent_acl::replication::ReplicationStatus;
@@ -79,6 +80,7 @@ api_of_node! {
     async fn raft_configuration(&self, stale: bool) -> Result<(Vec<RaftServer>, u64), NodeError>;
     async fn remove_peer(&self, peer: PeerRef) -> Result<(), NodeError>;
     async fn transfer_leader(&self, id: Option<Uuid>) -> Result<(), NodeError>;
+    async fn verify_state(&self) -> Result<StateReport, NodeError>;
     async fn renew_session(&self, id: Uuid) -> Result<Option<Arc<Session>>, NodeError>;
     async fn health(&self) -> Result<ClusterHealth, NodeError>;
     async fn observe_cluster(&self) -> Result<ClusterObservations, NodeError>;

@@ -172,6 +172,7 @@ impl<A: Api> Server<A> {
             Operator::RaftTransferLeader => {
                 boxed!(raft::transfer_leader(self, &request).await)
             }
+            Operator::RaftVerify => boxed!(raft::verify(self, &request).await),
             Operator::Usage => boxed!(usage::usage(self, &request).await),
             Operator::Keyring => boxed!(keyring::handle(self, request).await),
         }

@@ -9,6 +9,8 @@ use super::request::Request;
 use super::response::{Response, empty};
 use super::{Api, Server};
 use crate::node::{PeerRef, RaftServer};
+use crate::rpc::{ServerState, Verdict};
+use agent_client::{ComparedServer, StateComparison, StateResult};
 use hyper::StatusCode;
 
 #[derive(Serialize)]
@@ -114,4 +116,42 @@ pub(super) async fn transfer_leader<A: Api>(
         success: bool,
     }
     Ok(server.json(&request.params, &Transferred { success: true }))
+}
+
+/// `PUT /v1/operator/raft/verify`: compares the state of all servers.
+pub(super) async fn verify<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let report = server.api().verify_state().await?;
+    let servers: Vec<_> = report.servers.into_iter().map(compared).collect();
+    let differs =
+        |one: &ComparedServer| matches!(one.result, StateResult::Differs | StateResult::NoMajority);
+    let comparison = StateComparison {
+        index: report.index,
+        mismatch: servers.iter().any(differs),
+        servers,
+    };
+    Ok(server.json(&request.params, &comparison))
+}
+
+fn compared(server: ServerState) -> ComparedServer {
+    let remedy = server.verdict.remedy(&server.node).unwrap_or_default();
+    let (result, tables, reason) = match server.verdict {
+        Verdict::Agrees => (StateResult::Agrees, Vec::new(), String::new()),
+        Verdict::Differs(tables) => (StateResult::Differs, tables, String::new()),
+        Verdict::NoMajority(tables) => (StateResult::NoMajority, tables, String::new()),
+        Verdict::NotCompared(why) => (StateResult::NotCompared, Vec::new(), why),
+    };
+    ComparedServer {
+        id: server.id.to_string(),
+        node: server.node,
+        address: server.address.to_string(),
+        hash: server.hash,
+        result,
+        tables,
+        reason,
+        remedy,
+    }
 }

@@ -155,6 +155,7 @@ pub(super) enum Operator {
     RaftConfiguration,
     RaftPeer,
     RaftTransferLeader,
+    RaftVerify,
     Usage,
     Keyring,
 }
@@ -344,6 +345,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     endpoint("/v1/operator/raft/peer", &["DELETE"], Route::Operator(Operator::RaftPeer)),
     // Consul's documentation and client use POST; PUT is accepted as for other writes.
     endpoint("/v1/operator/raft/transfer-leader", &["POST", "PUT"], Route::Operator(Operator::RaftTransferLeader)),
+    endpoint("/v1/operator/raft/verify", &["PUT"], Route::Operator(Operator::RaftVerify)),
     endpoint("/v1/operator/usage", GET, Route::Operator(Operator::Usage)),
     endpoint("/v1/operator/keyring", &["GET", "POST", "PUT", "DELETE"], Route::Operator(Operator::Keyring)),
     endpoint("/v1/peerings", GET, Route::Unsupported(Unsupported::Peerings)),

@@ -540,6 +540,7 @@ impl Server {
             }
             Request::RemovePeer(_)
             | Request::TransferLeader(_)
+            | Request::VerifyState
             | Request::SetCa(_)
             | Request::SignIntermediate(_) => need(Resource::Operator, "", Access::Write),
             Request::RenewSession(id) => match store.session(id) {
@@ -577,6 +578,7 @@ impl Server {
             | Request::Release(_)
             | Request::Confirm(_)
             | Request::HasRoom
+            | Request::StateCheck { .. }
             | Request::Login(_)
             | Request::Oidc(_)
             | Request::Logout

@@ -28,6 +28,7 @@ impl Node {
         if let Some(server) = &self.inner.server {
             let divergences = server.consensus.divergences().into_iter();
             alarms.extend(divergences.map(|found| self.divergence_alarm(server, found)));
+            alarms.extend(server.state_check.alarms());
         }
         alarms.sort();
         alarms.dedup_by(|a, b| (a.kind, &a.node) == (b.kind, &b.node));

@@ -300,6 +300,7 @@ impl Node {
         };
         self.spawn(duties.run());
         self.spawn(self.clone().watch_disk());
+        self.spawn(self.clone().check_states());
         self.spawn(self.clone().follow_rate_limit_entries());
         let (node, consensus) = (self.clone(), server.consensus.clone());
         self.spawn(async move {
@@ -378,6 +379,7 @@ fn open_server(
             acl_replication: Default::default(),
             logins: Default::default(),
             read_indexes: Arc::default(),
+            state_check: Default::default(),
         };
         Ok((bound, server))
     }

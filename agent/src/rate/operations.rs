@@ -77,6 +77,8 @@ impl Operation {
             Request::RaftConfiguration(_) => Self::RAFT_CONFIGURATION,
             Request::RemovePeer(_) => exempt("Operator.RaftRemovePeerByAddress"),
             Request::TransferLeader(_) => exempt("Operator.TransferLeader"),
+            Request::VerifyState => exempt("Operator.RaftVerify"),
+            Request::StateCheck { .. } => exempt("Internal.StateCheck"),
             Request::Health => exempt("Operator.ServerHealth"),
             Request::RenewSession(_) => write("Session.Renew"),
             Request::Save { .. } | Request::SnapshotPiece { .. } => Self::SNAPSHOT,

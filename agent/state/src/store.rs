@@ -18,6 +18,7 @@ use uuid::Uuid;
 mod acl;
 mod autopilot;
 mod ca;
+mod canonical;
 mod catalog;
 mod command;
 mod coordinates;
@@ -50,6 +51,7 @@ pub use acl::{
 };
 pub use autopilot::Autopilot;
 pub use ca::{CaCommand, CaConfig, CaRoot, CaRoots, HIDDEN};
+pub use canonical::{ACL_TABLE, CANONICAL_VERSION};
 pub use catalog::{
     Check, CheckStatus, Mesh, Node, NodeInfo, SERF_HEALTH, Service, ServiceAddress, ServiceHealth,
     ServiceNode, ServicesOfNode, Weights,
@@ -93,6 +95,8 @@ pub struct Store {
     changed_topics: ChangedTopics,
     /// Not part of the state: see [`Store::take_restored_from`].
     restored_from: Option<Uuid>,
+    /// The state right after the last [`Command::Noop`], until it is published.
+    checkpoint: Option<Arc<Store>>,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -174,6 +178,12 @@ impl Store {
         self.tables.update_virtual_ips(&mut change);
         self.restored_from = change.restored_from;
         self.advance(index);
+        if matches!(stamped.command, Command::Noop) {
+            self.checkpoint = Some(Arc::new(Self {
+                tables: self.tables.clone(),
+                ..Self::default()
+            }));
+        }
         outcome
     }
 
@@ -399,6 +409,7 @@ impl StoreDecoder {
             tables: self.0.finish(keys.0)?,
             restored_from: None,
             changed_topics: ChangedTopics::everything(),
+            checkpoint: None,
         })
     }
 }

@@ -52,7 +52,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "operator",
         Differs,
-        "`raft`, `autopilot` and `usage`; `area` and `utilization` are Enterprise features",
+        "`raft`, `autopilot` and `usage`; `raft verify` is ours; `area` and `utilization` are Enterprise features",
     ),
     ("reload", Same, ""),
     ("rtt", Same, ""),

@@ -162,6 +162,7 @@ pub(super) const ROWS: &[Row] = &[
     same("DELETE", "/v1/operator/raft/peer", "go"),
     ours("PUT", "/v1/operator/raft/transfer-leader", "", "the same as POST"),
     same("POST", "/v1/operator/raft/transfer-leader", "go"),
+    ours("PUT", "/v1/operator/raft/verify", "", "compares the state of all servers"),
     same("GET", "/v1/query", "go"),
     same("POST", "/v1/query", "go"),
     same("GET", "/v1/query/", "go"),

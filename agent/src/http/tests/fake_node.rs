@@ -184,6 +184,14 @@ impl Api for Arc<FakeNode> {
         Ok(self.shared.load().session(&id))
     }
 
+    async fn verify_state(&self) -> Result<crate::rpc::StateReport, NodeError> {
+        self.call("verify".to_owned())?;
+        Ok(crate::rpc::StateReport {
+            index: 1,
+            servers: Vec::new(),
+        })
+    }
+
     async fn transfer_leader(&self, id: Option<Uuid>) -> Result<(), NodeError> {
         self.call(format!("transfer {id:?}"))?;
         match id {

@@ -72,9 +72,14 @@ impl Node {
             | Request::Login(_)
             | Request::Oidc(_)
             | Request::Logout
+            | Request::VerifyState
             | Request::ReplicationStatus) => {
                 Box::pin(async move { server.answer_as_leader(&request, self, deadline).await })
             }
+            Request::StateCheck { to, request } => server
+                .answer_state_request(to, request, self)
+                .map(Response)
+                .boxed(),
             Request::ReadIndex { quorum } => {
                 server.read_index(quorum, deadline).map(Response).boxed()
             }

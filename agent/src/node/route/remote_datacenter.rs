@@ -201,6 +201,7 @@ impl Node {
             | Request::Login(_)
             | Request::Oidc(_)
             | Request::Logout
+            | Request::VerifyState
             | Request::ReplicationStatus) => node.call_leader(request).await,
             // Requests with which servers form a cluster or replicate the log stay within a datacenter.
             _ => Err(Error::Refused(
@@ -235,6 +236,7 @@ pub(super) fn is_repeatable(request: &Request) -> bool {
         | Request::SignIntermediate(_)
         | Request::TokenRules(_)
         | Request::ReplicationStatus
+        | Request::VerifyState
         | Request::Datacenters => true,
         Request::InDatacenter { request, .. } | Request::WithToken { request, .. } => {
             is_repeatable(request)

@@ -312,6 +312,9 @@ impl Server {
             Request::SetCa(update) => self.set_ca(update, node, deadline).await,
             Request::Login(login) => Box::pin(self.login(login, node, deadline)).await,
             Request::Oidc(request) => Box::pin(self.oidc(request, node, deadline)).await,
+            Request::VerifyState => Box::pin(self.compare_states(node, deadline))
+                .await
+                .map(Answer::StateReport),
             Request::Logout => self.logout(node, deadline).await,
             Request::ReplicationStatus => Ok(Answer::ReplicationStatus(Box::new(
                 self.acl_replication_status(node),

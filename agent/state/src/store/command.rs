@@ -133,7 +133,7 @@ pub enum Never {}
 /// A command that changes the state. Append only: the variant's position is its wire format.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Does nothing.
+    /// Changes no row. Servers keep their state at its index for a moment, to compare it.
     Noop,
     /// Writes or deletes in the KV store.
     Kv(KvCommand),

@@ -113,6 +113,7 @@ impl Store {
             tables,
             restored_from: None,
             changed_topics: ChangedTopics::everything(),
+            checkpoint: None,
         };
         let begin = Stamped {
             unix_ms: 0,

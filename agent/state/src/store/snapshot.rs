@@ -87,6 +87,47 @@ pub(super) fn encode<E>(
     tables: &Tables,
     emit: impl FnMut(Vec<u8>) -> Result<(), E>,
 ) -> Result<(), E> {
+    let mut pieces = SnapshotWriter {
+        piece: u32::from(VERSION).to_le_bytes().to_vec(),
+        emit,
+    };
+    write_rows(tables, &mut pieces)?;
+    pieces.end()
+}
+
+/// Receives the rows of a snapshot.
+pub(super) trait RowSink {
+    type Error;
+
+    /// Takes all rows with one tag.
+    fn rows<T: Serialize>(
+        &mut self,
+        tag: u8,
+        rows: impl IntoIterator<Item = T>,
+    ) -> Result<(), Self::Error>;
+}
+
+/// The name by which people know the rows with a tag.
+pub(super) fn table_name(tag: u8) -> &'static str {
+    match tag {
+        KV | TOMBSTONES | LOCK_DELAYS => "kv",
+        NODES | SERVICE_INDEXES | MESH_INDEXES => "catalog",
+        SESSIONS | SESSION_CHECKS => "sessions",
+        AUTOPILOT => "autopilot",
+        STAGING => "restore",
+        PREPARED | PREPARED_INDEX => "prepared-queries",
+        COORDINATES | COORDINATES_INDEX => "coordinates",
+        ENTRIES | ENTRIES_INDEX | GATEWAYS_INDEX => "config-entries",
+        VIRTUAL_IPS | VIRTUAL_COUNTERS | VIRTUAL_FREE => "virtual-ips",
+        CA_CONFIG | CA_ROOTS | CA_ROOTS_INDEX => "ca",
+        ACL_TOKENS..=ACL_TOKEN_NAMES => super::ACL_TABLE,
+        HISTORY => "history",
+        _ => "indexes",
+    }
+}
+
+/// Passes all rows to `pieces`, in an order that depends on their contents alone.
+pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<(), S::Error> {
     let Tables {
         kv,
         catalog,
@@ -112,10 +153,6 @@ pub(super) fn encode<E>(
         sessions: sessions.index,
         sessions_ended: sessions.ended,
         catalog: catalog.index,
-    };
-    let mut pieces = SnapshotWriter {
-        piece: u32::from(VERSION).to_le_bytes().to_vec(),
-        emit,
     };
     pieces.rows(INDEXES, [state])?;
     pieces.rows(KV, kv.entries.iter())?;
@@ -158,8 +195,7 @@ pub(super) fn encode<E>(
     pieces.rows(ACL_RULES, parts.rules)?;
     pieces.rows(ACL_STATE, (!acl.is_empty()).then_some(parts.state))?;
     pieces.rows(HISTORY, history.entries.iter())?;
-    pieces.rows(SESSION_CHECKS, session_checks.then_some(true))?;
-    pieces.end()
+    pieces.rows(SESSION_CHECKS, session_checks.then_some(true))
 }
 
 /// Row count and encoded bytes of each kind of row, largest first.
@@ -220,7 +256,9 @@ struct SnapshotWriter<F> {
     emit: F,
 }
 
-impl<E, F: FnMut(Vec<u8>) -> Result<(), E>> SnapshotWriter<F> {
+impl<E, F: FnMut(Vec<u8>) -> Result<(), E>> RowSink for SnapshotWriter<F> {
+    type Error = E;
+
     /// Writes rows as a section, or as several if they span several pieces.
     fn rows<T: Serialize>(&mut self, tag: u8, rows: impl IntoIterator<Item = T>) -> Result<(), E> {
         let mut rows = rows.into_iter().peekable();
@@ -241,7 +279,9 @@ impl<E, F: FnMut(Vec<u8>) -> Result<(), E>> SnapshotWriter<F> {
         }
         Ok(())
     }
+}
 
+impl<E, F: FnMut(Vec<u8>) -> Result<(), E>> SnapshotWriter<F> {
     fn end(&mut self) -> Result<(), E> {
         if self.piece.is_empty() {
             return Ok(());

@@ -8,6 +8,7 @@ use super::*;
 
 mod acl;
 mod ca;
+mod canonical;
 mod catalog;
 mod history;
 mod kv;

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use arc_swap::ArcSwap;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
 use tokio::sync::mpsc::{self, UnboundedSender};
+use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use super::Store;
@@ -203,6 +203,8 @@ impl ChangedTopics {
 /// The published version of the store, with the queries that wait for a change.
 pub struct SharedStore {
     store: ArcSwap<Store>,
+    /// The version right after the last `Noop`, until it is released. Servers compare their state by it.
+    checkpoint: watch::Sender<Option<Arc<Store>>>,
     wait_lists: Mutex<WaitLists>,
     /// Channel to the task that wakes waiters. Started by the first waiter.
     woken: OnceLock<UnboundedSender<Vec<Arc<Notify>>>>,
@@ -214,6 +216,7 @@ impl SharedStore {
         store.changed_topics = ChangedTopics::default();
         Self {
             store: ArcSwap::from_pointee(store),
+            checkpoint: watch::Sender::new(None),
             wait_lists: Mutex::default(),
             woken: OnceLock::new(),
         }
@@ -224,12 +227,50 @@ impl SharedStore {
         self.store.load_full()
     }
 
+    /// The version at exactly this log index, if it is the current one or the checkpoint.
+    pub fn at(&self, index: u64) -> Option<Arc<Store>> {
+        let versions = [Some(self.load()), self.checkpoint.borrow().clone()];
+        let mut versions = versions.into_iter().flatten();
+        versions.find(|store| store.last_index() == index)
+    }
+
+    /// Log index of the checkpoint: of the last `Noop`, unless that is released.
+    pub fn checkpoint_index(&self) -> Option<u64> {
+        let checkpoint = self.checkpoint.borrow();
+        checkpoint.as_ref().map(|store| store.last_index())
+    }
+
+    /// Waits until there is a checkpoint, and returns its log index.
+    pub async fn wait_for_checkpoint(&self) -> u64 {
+        let mut changes = self.checkpoint.subscribe();
+        loop {
+            if let Some(index) = self.checkpoint_index() {
+                return index;
+            }
+            // The sender is part of `self`, so this cannot fail.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// Takes the checkpoint out, if it is the one at this log index.
+    pub fn release_checkpoint(&self, index: u64) -> Option<Arc<Store>> {
+        let mut released = None;
+        self.checkpoint.send_if_modified(|checkpoint| {
+            released = checkpoint.take_if(|store| store.last_index() == index);
+            false
+        });
+        released
+    }
+
     /// Publishes the writer's store and wakes the queries whose topics changed.
     ///
     /// Call it once per batch of applied commands, before the proposers are answered, so that clients can read their own
     /// writes.
     pub fn publish(&self, store: &mut Store) {
         let changed_topics = std::mem::take(&mut store.changed_topics);
+        if let Some(checkpoint) = store.checkpoint.take() {
+            self.checkpoint.send_replace(Some(checkpoint));
+        }
         // Store first: whoever joins a wait list after the lock below then sees the new version.
         self.store.store(Arc::new(store.clone()));
         let woken = self.wait_lists().affected(&changed_topics);

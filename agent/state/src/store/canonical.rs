@@ -1,0 +1,53 @@
+//! The canonical form of the state: bytes that are the same on all servers at the same index, for a hash.
+//!
+//! It consists of the rows of a snapshot. They are ordered, and leave out what is derived from them and what a server
+//! keeps in memory only. So it does not matter whether a server applied the log or loaded a snapshot, and when.
+
+use std::convert::Infallible;
+
+use serde::Serialize;
+
+use super::Store;
+use super::snapshot::{self, RowSink};
+use crate::encoding;
+
+/// Version of the canonical form. Hashes of different versions or releases are not compared.
+pub const CANONICAL_VERSION: u8 = 1;
+
+/// Name of the table of ACLs, which has the secrets of the tokens.
+pub const ACL_TABLE: &str = "acl";
+
+impl Store {
+    /// Passes every row in its canonical form to `emit`, with the name of its table. Slow for large states.
+    pub fn canonical_rows(&self, emit: impl FnMut(&'static str, &[u8])) {
+        let mut tables = self.tables.clone();
+        // No query shows the index that set the cluster id.
+        tables.cluster_id = tables.cluster_id.map(|(id, _)| (id, 0));
+        let row = Vec::new();
+        let Ok(()) = snapshot::write_rows(&tables, &mut CanonicalRows { row, emit });
+    }
+}
+
+struct CanonicalRows<F> {
+    row: Vec<u8>,
+    emit: F,
+}
+
+impl<F: FnMut(&'static str, &[u8])> RowSink for CanonicalRows<F> {
+    type Error = Infallible;
+
+    fn rows<T: Serialize>(
+        &mut self,
+        tag: u8,
+        rows: impl IntoIterator<Item = T>,
+    ) -> Result<(), Infallible> {
+        let table = snapshot::table_name(tag);
+        for row in rows {
+            self.row.clear();
+            self.row.push(tag);
+            encoding::append(&row, &mut self.row);
+            (self.emit)(table, &self.row);
+        }
+        Ok(())
+    }
+}
