@@ -18,7 +18,7 @@ use super::identity::Identity;
 use super::record::Record;
 use super::snapshot::{self, Snapshot};
 use super::{JoinError, Settings, StartError, sync};
-use agent_env::Env;
+use agent_env::{Env, Shortage};
 
 /// Start of the refusal of a node that is not the expected one.
 pub(crate) const OTHER_NODE: &str = "this is another node than the expected one";
@@ -185,6 +185,5 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
 
 /// Whether a connection failed before anything was sent.
 fn is_local_failure(error: &io::Error) -> bool {
-    // ENOMEM, ENFILE and EMFILE.
-    matches!(error.raw_os_error(), Some(12 | 23 | 24))
+    Shortage::of(error).is_some() || error.kind() == io::ErrorKind::AddrNotAvailable
 }

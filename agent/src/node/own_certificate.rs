@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
-
 use tokio_rustls::rustls;
 
 use super::{Error, Node, ReadOptions};

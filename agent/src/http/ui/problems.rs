@@ -9,6 +9,7 @@ use crate::leader::autopilot::ServerHealth;
 use crate::node::ClusterObservations;
 use crate::tls::expiry::{date, is_due};
 use agent_client::tls::pem::Validity;
+use agent_env::Shortage;
 use agent_gossip::Status;
 use agent_types::alarm::Alarm;
 
@@ -102,6 +103,16 @@ fn no_leader(observed: &ClusterObservations, servers: &[ServerHealth]) -> Option
 }
 
 fn full_disk(why: &str) -> Problem {
+    let (shortage, error) = Shortage::parse_reason(why);
+    if shortage != Shortage::DiskSpace {
+        return Problem::critical(
+            format!("This server is {shortage}, so it takes no writes and does not lead: {error}."),
+            format!(
+                "It continues by itself when that ends; to end it, {}.",
+                shortage.remedy()
+            ),
+        );
+    }
     Problem::critical(
         format!("The disk of this server is full, so it takes no writes and does not lead: {why}."),
         "Free space, which `df -h` shows; the server continues by itself when there is room.",

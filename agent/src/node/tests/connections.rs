@@ -194,7 +194,7 @@ async fn read_that_waited_for_long_is_repeated_when_its_connection_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_finds_the_servers_that_replace_all_others() {
+async fn a_client_without_servers_joins_again_but_not_another_cluster() {
     let fixture = Fixture::new();
     let (bootstrap, quick) = (
         r#", "bootstrap": true"#,
@@ -206,17 +206,19 @@ async fn a_client_finds_the_servers_that_replace_all_others() {
         fixture.address(2)
     );
     let client = fixture.start(9, &join).await;
-    for n in [1, 2] {
-        let server = fixture.start(n, bootstrap).await;
-        until("the client knows the server", async || {
-            let (members, name) = (client.members(), format!("n{n}"));
-            members
-                .iter()
-                .any(|m| m.name == name && m.status == Status::Alive)
-        })
-        .await;
-        server.shutdown().await;
-    }
+    let server = fixture.start(1, bootstrap).await;
+    until("the client belongs to the server's cluster", async || {
+        client.local_member().tags.contains_key("member_of")
+    })
+    .await;
+    server.shutdown().await;
+    let server = fixture.start(2, bootstrap).await;
+    until("the client reports the other cluster", async || {
+        client.alarms().iter().any(|alarm| alarm.node == "n2")
+    })
+    .await;
+    assert!(client.members().iter().all(|member| member.name != "n2"));
+    server.shutdown().await;
     client.shutdown().await;
 }
 
