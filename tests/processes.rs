@@ -12,6 +12,7 @@ mod bootstrap;
 mod bootstrap_expect;
 mod bootstrap_without_data;
 mod cli;
+mod clone;
 #[path = "connect/main.rs"]
 mod connect;
 mod copies;

@@ -1,5 +1,5 @@
-//! The command line, with a file for each command. All but `agent`, `completion`, `keygen`, `tls`, `validate`, `version` and
-//! `snapshot inspect` are clients of the HTTP API.
+//! The command line, with a file for each command. All but `agent`, `clone`, `completion`, `keygen`, `tls`, `validate`,
+//! `version` and `snapshot inspect` are clients of the HTTP API.
 //!
 //! Exit codes are Consul's: 0 for success, 1 for a failure, 2 for a negative answer (`members -status` without a match),
 //! 127 for a missing or unknown command.
@@ -17,6 +17,7 @@ mod agent;
 mod api;
 mod catalog;
 mod child_process;
+mod clone;
 mod command;
 mod completion;
 mod config;
@@ -67,6 +68,8 @@ enum Command {
     Acl,
     /// Queries the catalog: nodes, services and datacenters
     Catalog,
+    /// Turns copied data directories into a new cluster
+    Clone,
     /// Prints the completion script of a shell
     Completion,
     /// Manages config entries
@@ -232,6 +235,7 @@ fn run_command(command: Command, args: &[String], io: &mut Io<'_>) -> CommandRes
         Command::Agent => agent::run(args, io),
         Command::Acl => block_on(acl::run(args, io)),
         Command::Catalog => block_on(catalog::run(args, io)),
+        Command::Clone => block_on(clone::run(args, io)),
         Command::Completion => completion::run(args, io),
         Command::Config => block_on(config::run(args, io)),
         Command::Connect => block_on(connect::run(args, io)),

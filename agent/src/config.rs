@@ -161,6 +161,9 @@ pub struct Config {
     /// Moves the `raft/` folder of one server aside before it starts. Block `raft_set_aside`, not in Consul; the
     /// operator writes it.
     pub raft_set_aside: Option<RaftSetAside>,
+    /// Turns copied data into that of a new cluster before the server starts. Block `raft_clone`, not in Consul; the
+    /// operator writes it.
+    pub raft_clone: Option<RaftClone>,
     /// How the leader manages the set of servers. Block `autopilot`.
     pub autopilot: Autopilot,
     /// Access control. Block `acl`.
@@ -327,6 +330,18 @@ pub struct QuorumRecovery {
     pub last_log_term: u64,
     /// Index of the last log entry. At least 1.
     pub last_log_index: u64,
+}
+
+/// What `agent clone` does, for the server pods of one ConsulCluster. Data that belongs to the new cluster is left
+/// alone, so it happens once.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RaftClone {
+    /// `NAMESPACE/NAME` of the ConsulCluster. All other agents ignore the block.
+    pub owner: String,
+    /// Id of the new cluster.
+    pub cluster_id: Uuid,
+    /// Node name of the server that keeps its data and becomes the only voter.
+    pub node_name: String,
 }
 
 /// The server whose `raft/` folder is moved aside, once per token. The moved folder's name contains the token, which

@@ -9,6 +9,7 @@ pub mod cli;
 pub mod config;
 mod connection_limit;
 mod consul_snapshot;
+mod data_dir;
 mod discovery;
 pub mod dns;
 pub mod events;

@@ -67,6 +67,7 @@ fn every_key_that_has_an_effect_is_validated() {
     let is_own = |key: &str| {
         matches!(key, "join_before_bootstrap" | "recursor")
             || key.starts_with("quorum_recovery.")
+            || key.starts_with("raft_clone.")
             || key.starts_with("raft_set_aside.")
     };
     let missing: Vec<&str> = rows

@@ -1,5 +1,6 @@
 //! Raft: openraft with this project's log store, snapshots, state machine and network.
 
+pub mod clone;
 pub mod codec;
 pub mod identity;
 pub mod log;

@@ -348,16 +348,16 @@ fn membership(
 }
 
 /// The state after the snapshot and the whole log.
-struct Replayed {
-    store: Store,
-    last: Option<LogId>,
-    membership: StoredMembership,
+pub(super) struct Replayed {
+    pub(super) store: Store,
+    pub(super) last: Option<LogId>,
+    pub(super) membership: StoredMembership,
     /// Every server of the last configuration and of earlier ones.
-    known: BTreeMap<RaftId, PeerNode>,
+    pub(super) known: BTreeMap<RaftId, PeerNode>,
 }
 
 impl Replayed {
-    async fn read(log: &mut LogStore, snapshots: &SnapshotStore) -> io::Result<Self> {
+    pub(super) async fn read(log: &mut LogStore, snapshots: &SnapshotStore) -> io::Result<Self> {
         let mut replayed = Self {
             store: Store::default(),
             last: None,
@@ -406,7 +406,7 @@ impl Replayed {
     }
 
     /// Saves the state as a snapshot, then purges the log. After a crash in between, the next start repeats both.
-    async fn write(
+    pub(super) async fn write(
         &self,
         last: LogId,
         log: &mut LogStore,

@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 
 use super::{CommandResult, Failure, Io};
 use crate::config::{Config, Machine};
+use crate::data_dir;
 use crate::log::Log;
 use crate::node::{self, Node, Phase};
 use agent_env::{Env, text_file};
@@ -17,6 +18,7 @@ mod api;
 mod banner;
 pub(super) mod flags;
 mod lifecycle;
+mod owner;
 mod reload;
 mod runtime;
 mod service_manager;
@@ -46,7 +48,10 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let loaded = load(&flags, &machine).map_err(problem)?;
     let config = loaded.config;
     let _temporary = TemporaryDataDir::create(&config)?;
-    let _lock = lock_data_dir(&config.data_dir)?;
+    let remedy = "stop it, or give this one a data_dir of its own";
+    let _lock = lock_data_dir(&config.data_dir, remedy)?;
+    let finished = data_dir::finish(&Env::real(), &config.data_dir);
+    finished.map_err(|e| problem(format!("cannot complete the clone in data_dir: {e}")))?;
     let log = shortage::retry(|| Log::install(&config.log)).map_err(problem)?;
     let _pid_file = PidFile::write(&config)?;
     let node_id = text_file::read(config.data_dir.join("node-id")).ok();
@@ -77,13 +82,24 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             tracing::warn!(target: "agent", "raft data moved aside to {}, as asked by {}", path.display(), order.token);
         }
     }
+    let main = shortage::retry(runtime::main).map_err(problem)?;
+    if config.server {
+        let (env, here) = (Env::real(), owner::of_pod(io.env));
+        let bound = main.block_on(async {
+            owner::clone_if_ordered(&env, &config, here.as_deref()).await?;
+            match &here {
+                Some(here) => owner::bind(&env, &config.data_dir, here, &flags.paths).await,
+                None => Ok(()),
+            }
+        });
+        bound.map_err(|e| problem(format!("{e:#}")))?;
+    }
     let raft = match config.server {
         true => Some(shortage::retry(RaftThread::start).map_err(problem)?),
         false => None,
     };
     let service_manager = ServiceManager::at(std::env::var_os(service_manager::SOCKET));
     let reloader = Reloader::new(flags, machine, log.clone(), service_manager, config);
-    let main = shortage::retry(runtime::main).map_err(problem)?;
     main.block_on(serve(reloader, raft.as_ref().map(RaftThread::handle), log))
 }
 
@@ -164,8 +180,8 @@ impl Running for Node {
 }
 
 /// Creates the data folder if necessary and locks it until the returned file is closed. Two agents that write to the
-/// same Raft log would corrupt it.
-fn lock_data_dir(path: &Path) -> Result<fs::File, Failure> {
+/// same Raft log would corrupt it. `remedy` is what to do if it is in use.
+pub(super) fn lock_data_dir(path: &Path, remedy: &str) -> Result<fs::File, Failure> {
     let shown = path.display();
     match fs::metadata(path) {
         Ok(found) if !found.is_dir() => {
@@ -182,7 +198,7 @@ fn lock_data_dir(path: &Path) -> Result<fs::File, Failure> {
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(fs::TryLockError::WouldBlock) => Err(problem(format!(
-            "data_dir \"{shown}\" is in use by another agent: stop it, or give this one a data_dir of its own"
+            "data_dir \"{shown}\" is in use by another agent: {remedy}"
         ))),
         Err(fs::TryLockError::Error(e)) => Err(failed(e)),
     }

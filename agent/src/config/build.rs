@@ -15,7 +15,7 @@ use super::keys::{Effect, Finding};
 use super::layer::{Layer, Merge as _, Number};
 use super::names;
 use super::places::Places;
-use super::raft::{check_quorum_recovery, check_raft, check_raft_set_aside};
+use super::raft::{check_quorum_recovery, check_raft, check_raft_clone, check_raft_set_aside};
 use super::services;
 use super::{Autopilot, Bootstrap, Config, Error, Limits, LogSettings, Machine, Ports, wan};
 use crate::discovery;
@@ -241,6 +241,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         raft: check_raft(&layer)?,
         quorum_recovery: check_quorum_recovery(&layer)?,
         raft_set_aside: check_raft_set_aside(&layer)?,
+        raft_clone: check_raft_clone(&layer)?,
         autopilot: check_autopilot(&layer)?,
         gossip_lan: GossipTimes::LAN.with("gossip_lan", &layer.gossip_lan)?,
         acl: super::acl::check(&layer, warnings)?,

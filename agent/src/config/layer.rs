@@ -142,6 +142,7 @@ layers! {
         ports: PortsLayer,
         primary_datacenter: Option<String>,
         quorum_recovery: QuorumRecoveryLayer,
+        raft_clone: RaftCloneLayer,
         raft_set_aside: RaftSetAsideLayer,
         raft_snapshot_threshold: Option<Number>,
         raft_trailing_logs: Option<Number>,
@@ -235,6 +236,11 @@ layers! {
         last_log_index: Option<Number>,
         last_log_term: Option<Number>,
         raft_id: Option<String>,
+    }
+    RaftCloneLayer {
+        cluster_id: Option<String>,
+        node_name: Option<String>,
+        owner: Option<String>,
     }
     RaftSetAsideLayer {
         node_name: Option<String>,

@@ -1,8 +1,8 @@
-//! Log retention, and the recovery blocks `quorum_recovery` and `raft_set_aside`.
+//! Log retention, and the recovery blocks `quorum_recovery`, `raft_clone` and `raft_set_aside`.
 
 use super::build::{invalid, parse_value, within};
-use super::layer::{Layer, Number, QuorumRecoveryLayer, RaftSetAsideLayer};
-use super::{Error, QuorumRecovery, RaftSetAside, RaftSettings};
+use super::layer::{Layer, Number, QuorumRecoveryLayer, RaftCloneLayer, RaftSetAsideLayer};
+use super::{Error, QuorumRecovery, RaftClone, RaftSetAside, RaftSettings};
 
 pub(super) fn check_raft(layer: &Layer) -> Result<RaftSettings, Error> {
     let key = "raft_snapshot_threshold";
@@ -64,4 +64,22 @@ pub(super) fn check_raft_set_aside(layer: &Layer) -> Result<Option<RaftSetAside>
         ));
     }
     Ok(Some(RaftSetAside { node_name, token }))
+}
+
+/// All fields or none.
+pub(super) fn check_raft_clone(layer: &Layer) -> Result<Option<RaftClone>, Error> {
+    let block = &layer.raft_clone;
+    if *block == RaftCloneLayer::default() {
+        return Ok(None);
+    }
+    let text = |value: &Option<String>| value.clone().unwrap_or_default();
+    let (owner, node_name) = (text(&block.owner), text(&block.node_name));
+    if owner.is_empty() || node_name.is_empty() {
+        return invalid("raft_clone.owner and raft_clone.node_name cannot be empty");
+    }
+    Ok(Some(RaftClone {
+        owner,
+        cluster_id: parse_value("raft_clone.cluster_id", &text(&block.cluster_id), "a UUID")?,
+        node_name,
+    }))
 }

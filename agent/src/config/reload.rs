@@ -84,6 +84,7 @@ impl Config {
                 encryption: "encrypt and the like",
                 quorum_recovery: "quorum_recovery",
                 raft_set_aside: "raft_set_aside",
+                raft_clone: "raft_clone",
                 gossip_lan: "gossip_lan",
                 reconnect_timeout: "reconnect_timeout",
                 default_query_time: "default_query_time",

@@ -20,6 +20,7 @@ mod autopilot;
 mod ca;
 mod canonical;
 mod catalog;
+mod clone;
 mod command;
 mod coordinates;
 mod entries;
@@ -56,6 +57,7 @@ pub use catalog::{
     Check, CheckStatus, Mesh, Node, NodeInfo, SERF_HEALTH, Service, ServiceAddress, ServiceHealth,
     ServiceNode, ServicesOfNode, Weights,
 };
+pub use clone::CloneOrigin;
 pub use command::{
     Command, DecodeError, Deregister, KvCommand, KvOp, KvWrite, Outcome, Refusal, Register, Stamped,
 };

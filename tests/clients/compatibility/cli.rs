@@ -14,6 +14,11 @@ const ROWS: &[(&str, Status, &str)] = &[
     ),
     ("catalog", Same, ""),
     (
+        "clone",
+        Ours,
+        "turns copied data directories into a new cluster",
+    ),
+    (
         "completion",
         Ours,
         "prints the completion script of a shell; `-autocomplete-install` works, too",

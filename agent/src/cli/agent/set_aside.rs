@@ -24,17 +24,10 @@ pub(super) fn of_cluster(
 ) -> io::Result<Option<PathBuf>> {
     let wrong = |_| io::Error::other(format!("{VARIABLE} must be a cluster ID, not {cluster:?}"));
     let cluster: Uuid = cluster.parse().map_err(wrong)?;
-    let raft = data_dir.join("raft");
-    let Some(text) = fs::read_to_string(raft.join("identity.json")).ok() else {
-        return Ok(None);
-    };
-    let identity: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-    let belongs = identity["cluster_id"]
-        .as_str()
-        .and_then(|id| id.parse().ok());
-    if belongs != Some(cluster) {
+    if crate::data_dir::cluster(data_dir) != Some(cluster) {
         return Ok(None);
     }
+    let raft = data_dir.join("raft");
     let aside = data_dir.join(format!("raft.aside-{unix_ms}"));
     fs::rename(&raft, &aside)?;
     File::open(data_dir)?.sync_all()?;

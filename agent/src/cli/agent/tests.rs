@@ -304,11 +304,11 @@ fn files_that_belong_to_the_process_go_with_it() {
 #[test]
 fn a_data_dir_has_one_agent_at_a_time() {
     let dir = tempfile::tempdir().unwrap();
-    let first = lock_data_dir(dir.path()).unwrap();
-    let Err(Failure::Message(text)) = lock_data_dir(dir.path()) else {
+    let first = lock_data_dir(dir.path(), "stop it").unwrap();
+    let Err(Failure::Message(text)) = lock_data_dir(dir.path(), "stop it") else {
         panic!("locked twice")
     };
     assert!(text.contains("is in use by another agent"), "{text}");
     drop(first);
-    lock_data_dir(dir.path()).unwrap();
+    lock_data_dir(dir.path(), "stop it").unwrap();
 }

@@ -30,8 +30,8 @@ const NO_CLOUD: &str = "list addresses or a DNS name in retry_join";
 
 /// Key paths in the order of their bytes. A path includes everything below it.
 ///
-/// Source: Consul's documentation since 1.0, and what its parser accepts besides. `quorum_recovery` and
-/// `raft_set_aside` are this project's own.
+/// Source: Consul's documentation since 1.0, and what its parser accepts besides. `quorum_recovery`,
+/// `raft_clone` and `raft_set_aside` are this project's own.
 #[rustfmt::skip]
 pub(super) const KEYS: &[(&str, Effect)] = &[
     ("acl.default_policy", Used),
@@ -252,6 +252,9 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("quorum_recovery.last_log_term", Used),
     ("quorum_recovery.raft_id", Used),
     ("raft_boltdb", Warned(OWN_LOG)),
+    ("raft_clone.cluster_id", Used),
+    ("raft_clone.node_name", Used),
+    ("raft_clone.owner", Used),
     ("raft_logstore", Warned(OWN_LOG)),
     ("raft_prevote_disabled", Warned("servers always ask for votes in advance")),
     ("raft_protocol", Refused(NO_RAFT_2)),

@@ -1,0 +1,108 @@
+//! Writes the Raft data of a new cluster from that of a stopped server: the same state, under a new identity.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use openraft::Membership;
+use openraft::storage::RaftLogStorage as _;
+use uuid::Uuid;
+
+use super::identity::Identity;
+use super::log::{self, LogStore};
+use super::recovery::Replayed;
+use super::snapshot::SnapshotStore;
+use super::types::{LogId, StoredMembership, Vote};
+use super::{PeerNode, Position};
+use agent_env::Env;
+use agent_state::CloneOrigin;
+
+/// Address of the only voter until it leads and records its own. The former one belongs to the original.
+const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// Position of the last entry in the log or snapshot of a `raft/` directory; `None` if it has none.
+///
+/// # Errors
+/// The log or the snapshot cannot be read.
+pub async fn last_entry(env: &Env, directory: &Path) -> io::Result<Option<Position>> {
+    let (mut log, snapshots) = open(env, directory)?;
+    let in_log = log.get_log_state().await?.last_log_id;
+    let latest = snapshots.latest().map_err(io::Error::other)?;
+    let in_snapshot = latest.and_then(|file| file.meta().last_log_id.map(LogId::from));
+    Ok(in_log.max(in_snapshot).map(|id| Position {
+        term: id.leader_id.term,
+        index: id.index,
+    }))
+}
+
+/// Creates the `raft/` directory of a server that has no data yet, and can only join `cluster`.
+///
+/// # Errors
+/// A file operation failed.
+pub fn write_empty(env: &Env, directory: &Path, cluster: Uuid) -> io::Result<Identity> {
+    env.disk.create_dir_all(directory)?;
+    let identity = Identity::open(env, directory, false).map_err(io::Error::other)?;
+    identity.adopt(cluster).map_err(io::Error::other)?;
+    Ok(identity)
+}
+
+/// Creates the `raft/` directory `to` of the only voter of `cluster`, with the state after the whole log in `from`.
+///
+/// # Errors
+/// `from` has no entries or cannot be read, or `to` cannot be written.
+pub async fn write_voter(
+    env: &Env,
+    from: &Path,
+    to: &Path,
+    cluster: Uuid,
+    node_id: Uuid,
+) -> io::Result<()> {
+    let former = Identity::open(env, from, true).map_err(io::Error::other)?;
+    let mut replayed = {
+        let (mut log, snapshots) = open(env, from)?;
+        Replayed::read(&mut log, &snapshots).await?
+    };
+    let mut last = replayed
+        .last
+        .ok_or_else(|| io::Error::other("it has no log entries"))?;
+    let known = replayed.known.get(&former.raft_id());
+    let name = known.map(|node| node.name.clone()).unwrap_or_default();
+    let raft_id = write_empty(env, to, cluster)?.raft_id();
+    // The changes of the state get an index of their own.
+    last.index += 1;
+    let origin = CloneOrigin {
+        cluster,
+        raft_id,
+        node: name.clone(),
+        unix_ms: env.clock.unix_ms(),
+    };
+    replayed.store.turn_into_clone(last.index, &origin);
+    let node = PeerNode {
+        node_id,
+        name,
+        addr: NO_ADDRESS,
+    };
+    let nodes = BTreeMap::from([(raft_id, node)]);
+    let membership =
+        Membership::new(vec![BTreeSet::from([raft_id])], nodes).map_err(io::Error::other)?;
+    replayed.membership = StoredMembership::new(Some(last), membership);
+    let (mut log, snapshots) = open(env, to)?;
+    replayed.write(last, &mut log, &snapshots).await?;
+    // The first election must be for a later term than that of the last entry. Last, because it waits for a sync.
+    log.save_vote(&Vote::new(last.leader_id.term, raft_id))
+        .await
+}
+
+fn open(env: &Env, directory: &Path) -> io::Result<(LogStore, SnapshotStore)> {
+    let snapshots = SnapshotStore::open(env.disk.clone(), &directory.join("snapshots"));
+    let options = log::Options {
+        nonce: env.random.next_u64(),
+        ..log::Options::default()
+    };
+    let log = LogStore::open(env.disk.clone(), &directory.join("wal"), options);
+    Ok((
+        log.map_err(io::Error::other)?,
+        snapshots.map_err(io::Error::other)?,
+    ))
+}

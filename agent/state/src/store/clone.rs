@@ -1,0 +1,71 @@
+//! Turns the state of a cluster into that of its clone. Not a command: it is done to the data of a stopped server.
+
+use uuid::Uuid;
+
+use super::{
+    Answer, Command, Deregister, HistoryEntry, HistoryEvent, Query, SERF_HEALTH, Stamped, Store,
+};
+
+/// How a clone begins.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CloneOrigin {
+    /// Id of the new cluster.
+    pub cluster: Uuid,
+    /// Raft id of its only server.
+    pub raft_id: u64,
+    /// Node name of that server.
+    pub node: String,
+    /// The time in milliseconds since the Unix epoch.
+    pub unix_ms: u64,
+}
+
+impl Store {
+    /// Sets a new cluster id, and removes the history of servers and the nodes of all agents, with their services and
+    /// sessions. External nodes stay. `index` is above that of the last applied entry.
+    pub fn turn_into_clone(&mut self, index: u64, origin: &CloneOrigin) {
+        let deregister = |node| Command::Deregister(Deregister::Node { node });
+        let mut commands: Vec<_> = self.agent_nodes().into_iter().map(deregister).collect();
+        // A cluster without a history gets none, because release 0.1.0 could not read its data any more.
+        if !std::mem::take(&mut self.tables.history).entries.is_empty() {
+            commands.push(Command::History(self.first_entry(origin).into()));
+        }
+        self.tables.cluster_id = None;
+        self.tables.staging = None;
+        commands.push(Command::SetClusterId(origin.cluster));
+        for command in commands {
+            let unix_ms = origin.unix_ms;
+            self.apply(index, &Stamped { unix_ms, command });
+        }
+    }
+
+    /// Names of the nodes that were registered because of gossip.
+    fn agent_nodes(&self) -> Vec<String> {
+        let meta = std::collections::BTreeMap::new();
+        let Answer::Nodes(nodes) = self.query(&Query::Nodes { meta }) else {
+            return Vec::new();
+        };
+        let is_agent = |node: &String| match self.query(&Query::NodeChecks { node: node.clone() }) {
+            Answer::Checks(checks) => checks.iter().any(|check| check.check_id == SERF_HEALTH),
+            _ => false,
+        };
+        let names = nodes.iter().map(|row| row.node.clone());
+        names.filter(is_agent).collect()
+    }
+
+    fn first_entry(&self, origin: &CloneOrigin) -> HistoryEntry {
+        let original = self.cluster_id().unwrap_or_default();
+        HistoryEntry {
+            unix_ms: origin.unix_ms,
+            // The formation after which no end of a `-bootstrap` is due.
+            event: HistoryEvent::FormedTogether,
+            raft_id: origin.raft_id,
+            node: origin.node.clone(),
+            text: format!("{} formed the cluster as a clone", origin.node),
+            evidence: format!(
+                "data of cluster {original} up to index {}",
+                self.last_index()
+            ),
+            index: 0,
+        }
+    }
+}
