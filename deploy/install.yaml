@@ -1821,7 +1821,8 @@ spec:
                   moveAside:
                     description: |-
                       Moves the Raft data of one server aside, so that the server joins again without data. Only
-                      for a server that fails to start or that has data of another cluster. No data is deleted.
+                      for a server that fails to start, has data of another cluster, or is named by the condition
+                      `Consistent`. No data is deleted.
                     nullable: true
                     properties:
                       server:
@@ -1850,15 +1851,16 @@ spec:
                   survivor:
                     description: |-
                       Node name of the server that must be the survivor of the recovery. If the condition
-                      `Stalled` names another server, nothing is done. Default: any server.
+                      `Stalled` names another server, nothing is done. Default: any server. For a clone: the server
+                      whose data it starts with. Default: the first one with a volume.
                     maxLength: 253
                     nullable: true
                     type: string
                   token:
                     description: |-
-                      Confirms one recovery after the loss of a quorum. Use the code that the condition `Stalled`
-                      shows. The code is only valid for that one situation, so a code that stays in the spec has
-                      no effect later.
+                      Confirms one recovery after the loss of a quorum, or the clone or move of another
+                      ConsulCluster's volumes. Use the code that the condition `Stalled` shows. The code is only
+                      valid for that one situation, so a code that stays in the spec has no effect later.
                     maxLength: 128
                     minLength: 1
                     nullable: true
@@ -2505,14 +2507,14 @@ spec:
                 format: int32
                 type: integer
               clusterID:
-                description: ID that the cluster got at its bootstrap. Written once.
+                description: 'ID that the cluster got at its bootstrap. Written once: only a confirmed clone replaces it.'
                 maxLength: 36
                 nullable: true
                 type: string
               conditions:
                 description: |-
-                  Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster` and
-                  `Available`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`, which
+                  Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available` and
+                  `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`, which
                   says what is impossible.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
@@ -2791,9 +2793,14 @@ spec:
                 type: string
               readyServers:
                 default: 0
-                description: Number of servers that are voters and caught up with the leader.
+                description: Number of voters that are caught up with the leader and could take part in a write.
                 format: int32
                 type: integer
+              replacedClusterID:
+                description: The `clusterID` that a confirmed clone has replaced, if the status was restored with the volumes.
+                maxLength: 36
+                nullable: true
+                type: string
               restored:
                 description: Progress of `spec.restoreFrom`.
                 nullable: true
@@ -2885,7 +2892,7 @@ spec:
             - message: restored.phase cannot change after it is Completed or Failed
               rule: '!has(oldSelf.restored) || !(oldSelf.restored.phase in [''Completed'', ''Failed'']) || (has(self.restored) && self.restored.phase == oldSelf.restored.phase)'
             - message: clusterID is written once
-              rule: '!has(oldSelf.clusterID) || (has(self.clusterID) && self.clusterID == oldSelf.clusterID)'
+              rule: '!has(oldSelf.clusterID) || (has(self.clusterID) && (self.clusterID == oldSelf.clusterID || (has(self.replacedClusterID) && self.replacedClusterID == oldSelf.clusterID)))'
             - message: copied.phase cannot change after it is Completed
               rule: '!has(oldSelf.copied) || oldSelf.copied.phase != ''Completed'' || (has(self.copied) && self.copied.phase == ''Completed'')'
         required:

@@ -34,6 +34,9 @@ pub(crate) const RESIZABLE: &str = "consulcluster.dev/resizable-revisions";
 pub(crate) const RESIZING: &str = "consulcluster.dev/resizing";
 /// Annotation of volume claims: ID of the cluster whose data is on the volume.
 pub(crate) const CLUSTER_ID: &str = "consulcluster.dev/cluster-id";
+/// Annotation of volume claims: `NAMESPACE/NAME` of the ConsulCluster that the data belongs to. Not its
+/// UID, so that the same cluster can be restored into another Kubernetes.
+pub(crate) const OWNER: &str = "consulcluster.dev/owner";
 /// Annotation of the first server's claim: UID of the resource that created it for the bootstrap.
 pub(crate) const RESERVED_BY: &str = "consulcluster.dev/reserved-by";
 /// Annotation of the servers' StatefulSet: number of servers that were stopped by `spec.hibernate`.
@@ -55,6 +58,12 @@ pub(crate) const SET_ASIDE: &str = "AGENT_SET_ASIDE_CLUSTER";
 /// Key in the agents' ConfigMap with a recovery order. The key is also the name of a configuration
 /// file that the agents read.
 pub(crate) const RECOVERY: &str = "recovery.json";
+/// Key in the agents' ConfigMap with the order to clone. Agents of 0.2.0 refuse this configuration
+/// file, so they do not start as copies.
+pub(crate) const CLONE: &str = "clone.json";
+/// Key in the agents' ConfigMap that confirms a move. No configuration file, so agents of 0.2.0 ignore
+/// it.
+pub(crate) const MOVED: &str = "moved";
 /// Key in the metadata of the agents' nodes: hash of the settings that they took over at their last
 /// reload.
 pub(crate) const LIVE_SETTINGS: &str = "operator-live-settings";

@@ -42,6 +42,24 @@ pub struct Observed {
     /// Copy of the data that `spec.bootstrap.from` asks for. Of no meaning without that field.
     #[serde(default, skip_serializing_if = "CopyState::is_due")]
     pub copy: CopyState,
+    /// Volumes with the data of another ConsulCluster, while none has data of this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub foreign_volumes: Option<ForeignVolumes>,
+}
+
+/// Volumes that were copied or moved from another namespace or name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ForeignVolumes {
+    /// `NAMESPACE/NAME` of the ConsulCluster that the data belongs to.
+    pub owner: String,
+    /// `NAMESPACE/NAME` of this one.
+    pub here: String,
+    /// Node names of the servers that have such a volume, by ordinal.
+    pub servers: Vec<String>,
+    /// Whether it is only known because these servers refuse to start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refused: bool,
 }
 
 /// An image that no server gets before it was checked.
@@ -260,6 +278,16 @@ pub struct Answers {
     /// Autopilot's `MinQuorum`. Only known for the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_quorum: Option<u32>,
+    /// Why a server is not ready, from `/v1/agent/ready`. Empty if it is, or if that is unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub not_ready: String,
+    /// Node names of the servers that autopilot has found unhealthy for some seconds. Only known for
+    /// the leader.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unhealthy: Vec<String>,
+    /// Its alarms by `KIND.NODE`, from `info`. Agents before release 0.3.0 have none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub alarms: BTreeMap<String, String>,
 }
 
 /// Raft state of a server, from the block `raft` of `info`.

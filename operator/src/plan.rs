@@ -11,7 +11,9 @@ mod cluster_state;
 mod data_copy;
 mod desired;
 mod explain;
+mod foreign_volumes;
 mod heal;
+mod health;
 mod hibernation;
 mod image_check;
 mod reconfigure;
@@ -26,6 +28,7 @@ pub use cluster_state::{ClusterState, Leader};
 pub(crate) use desired::hash;
 pub use desired::{Desired, MAX_SERVERS, Mode, Slot};
 pub use explain::explain;
+pub use health::RaisedAlarm;
 pub use step::{KeepReason, Launch, QuorumRecovery, RecoveryOffer, Stall, Step, Waiting};
 
 /// Failed starts in a row after which the operator stalls instead of trying again.
@@ -36,8 +39,9 @@ pub const MAX_SERVERS_DOWN: usize = 1;
 
 /// The stages in order of priority; the first one with a step wins. Stages that restore a cluster
 /// come before those that could weaken it, so no server is stopped while anything else is broken.
-const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 29] = [
+const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 30] = [
     hibernation::rest,
+    foreign_volumes::decide,
     bootstrap::form,
     bootstrap::record,
     recovery::move_aside,

@@ -90,6 +90,8 @@ impl Blocks {
             | Step::RepairSecondBootstrap { .. }
             | Step::MoveAside { .. }
             | Step::RecoverQuorum(_)
+            | Step::CloneVolumes { .. }
+            | Step::MoveVolumes { .. }
             | Step::RemoveServer { .. }
             | Step::ReplaceServer { .. }
             // A policy that refuses the StatefulSet may do so because of these resources.
@@ -109,6 +111,7 @@ impl Blocks {
             | Step::SetMinQuorum { .. }
             | Step::StartCopy { .. }
             | Step::EndHibernation
+            | Step::StopCopies { .. }
             | Step::Hibernated { .. }
             | Step::Steady
             | Step::Stalled(_) => false,

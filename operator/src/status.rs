@@ -1,5 +1,6 @@
 //! Computes the status of a `ConsulCluster` from the observed state and the chosen step. Pure.
 
+pub(crate) mod alarms;
 mod conditions;
 
 use k8s_openapi::jiff::Timestamp;
@@ -46,6 +47,7 @@ pub(crate) fn status(
         phase: Some(phase(&state, step)),
         message: Some(step.to_string()),
         cluster_id: before.cluster_id.or(recorded),
+        replaced_cluster_id: before.replaced_cluster_id,
         bootstrap_server: before.bootstrap_server.or(reserved),
         servers: count(desired.server_slots.iter().filter(exists).count()),
         ready_servers: count(ready),
@@ -237,7 +239,9 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
     let flagged = state.flagged().is_some();
     let rests = matches!(
         step,
-        Step::Stalled(_) | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_))
+        Step::Stalled(_)
+            | Step::StopCopies { .. }
+            | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_))
     );
     if state.observed.hibernation.is_some() && !state.desired.hibernate && !rests {
         return Phase::Waking;
@@ -255,6 +259,9 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
         }
         Step::RepairSecondBootstrap { .. } | Step::RemoveGhost { .. } | Step::MoveAside { .. } => {
             Phase::Repairing
+        }
+        Step::StopCopies { .. } | Step::CloneVolumes { .. } | Step::MoveVolumes { .. } => {
+            Phase::Adopting
         }
         Step::RecoverQuorum(_) => Phase::Healing,
         Step::StartServers(_) | Step::RemoveServer { .. } | Step::ForgetServer { .. } => {
@@ -287,7 +294,11 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
             }
             Waiting::Leader | Waiting::Answer(_) if forming => Phase::Bootstrapping,
             Waiting::Answer(_) | Waiting::Peer(_) if flagged => Phase::Joining,
-            Waiting::Voters { .. } | Waiting::Replication { .. } if flagged => Phase::Verifying,
+            Waiting::Voters { .. } | Waiting::Replication { .. } | Waiting::NotReady { .. }
+                if flagged =>
+            {
+                Phase::Verifying
+            }
             Waiting::Exit(_) if flagged => Phase::Rotating,
             _ => Phase::Healing,
         },
@@ -301,6 +312,7 @@ fn stall_reason(stall: &Stall) -> &'static str {
         Stall::DataBeyondSpec { .. } => "DataBeyondSpec",
         Stall::ReservedElsewhere { .. } => "ReservedElsewhere",
         Stall::QuorumLost { .. } => "QuorumLost",
+        Stall::ForeignVolumes { .. } => "ForeignVolumes",
         Stall::DataInUse { .. } => "DataInUse",
         Stall::OtherCluster { .. } => "OtherCluster",
         Stall::UnknownVoter { .. } => "UnknownVoter",

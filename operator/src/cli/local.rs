@@ -1,5 +1,6 @@
 //! `operator local`: a ConsulCluster as local processes.
 
+mod copy;
 mod destroy;
 mod down;
 mod locate;

@@ -281,19 +281,21 @@ pub enum PauseBefore {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Recovery {
-    /// Confirms one recovery after the loss of a quorum. Use the code that the condition `Stalled`
-    /// shows. The code is only valid for that one situation, so a code that stays in the spec has
-    /// no effect later.
+    /// Confirms one recovery after the loss of a quorum, or the clone or move of another
+    /// ConsulCluster's volumes. Use the code that the condition `Stalled` shows. The code is only
+    /// valid for that one situation, so a code that stays in the spec has no effect later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub token: Option<String>,
     /// Node name of the server that must be the survivor of the recovery. If the condition
-    /// `Stalled` names another server, nothing is done. Default: any server.
+    /// `Stalled` names another server, nothing is done. Default: any server. For a clone: the server
+    /// whose data it starts with. Default: the first one with a volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub survivor: Option<String>,
     /// Moves the Raft data of one server aside, so that the server joins again without data. Only
-    /// for a server that fails to start or that has data of another cluster. No data is deleted.
+    /// for a server that fails to start, has data of another cluster, or is named by the condition
+    /// `Consistent`. No data is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub move_aside: Option<MoveAside>,
     /// Move the data of a server aside that accidentally bootstrapped a cluster of its own, so that

@@ -22,6 +22,9 @@ pub mod condition {
     pub const BOOTSTRAPPED: &str = "Bootstrapped";
     /// No server of another cluster is visible.
     pub const SINGLE_CLUSTER: &str = "SingleCluster";
+    /// No server reports that its history or state differs from that of others. The message lists all
+    /// alarms, also those that leave it `True`.
+    pub const CONSISTENT: &str = "Consistent";
     /// There is a leader with a quorum, so writes are accepted.
     pub const AVAILABLE: &str = "Available";
     /// Nothing that the spec asks for is impossible. If something is, everything else goes on.
@@ -55,7 +58,7 @@ pub mod condition {
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("!has(oldSelf.restored) || !(oldSelf.restored.phase in ['Completed', 'Failed']) || (has(self.restored) && self.restored.phase == oldSelf.restored.phase)").message("restored.phase cannot change after it is Completed or Failed"),
-    validation = Rule::new("!has(oldSelf.clusterID) || (has(self.clusterID) && self.clusterID == oldSelf.clusterID)").message("clusterID is written once"),
+    validation = Rule::new("!has(oldSelf.clusterID) || (has(self.clusterID) && (self.clusterID == oldSelf.clusterID || (has(self.replacedClusterID) && self.replacedClusterID == oldSelf.clusterID)))").message("clusterID is written once"),
     validation = Rule::new("!has(oldSelf.copied) || oldSelf.copied.phase != 'Completed' || (has(self.copied) && self.copied.phase == 'Completed')").message("copied.phase cannot change after it is Completed")
 )]
 pub struct ConsulClusterStatus {
@@ -69,17 +72,25 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32768))]
     pub message: Option<String>,
-    /// ID that the cluster got at its bootstrap. Written once.
+    /// ID that the cluster got at its bootstrap. Written once: only a confirmed clone replaces it.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 36))]
     pub cluster_id: Option<String>,
+    /// The `clusterID` that a confirmed clone has replaced, if the status was restored with the volumes.
+    #[serde(
+        default,
+        rename = "replacedClusterID",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schemars(length(max = 36))]
+    pub replaced_cluster_id: Option<String>,
     /// The only server that may bootstrap the cluster. Recorded before that server starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap_server: Option<BootstrapRecord>,
     /// Number of server pods.
     #[serde(default)]
     pub servers: i32,
-    /// Number of servers that are voters and caught up with the leader.
+    /// Number of voters that are caught up with the leader and could take part in a write.
     #[serde(default)]
     pub ready_servers: i32,
     /// `readyServers` and `spec.servers`, for example `3/3`.
@@ -133,8 +144,8 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub selector: Option<String>,
-    /// Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster` and
-    /// `Available`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`, which
+    /// Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available` and
+    /// `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`, which
     /// says what is impossible.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
+use http::StatusCode;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -16,7 +18,23 @@ pub(super) trait Fetch {
 
     /// Requests that path.
     fn fetch(&self, path: &str) -> impl Future<Output = Result<Value, Self::Error>>;
+
+    /// Requests [`READY`], and returns status and text of the agent's answer.
+    fn readiness(&self) -> impl Future<Output = Result<(StatusCode, String), Self::Error>>;
 }
+
+/// Path of the readiness check, which needs no token.
+pub(super) const READY: &str = "/v1/agent/ready";
+
+/// Path of the servers' health. Unlike `health`, it answers with 200 whatever that is.
+const AUTOPILOT_STATE: &str = "/v1/operator/autopilot/state?stale";
+
+/// Time limit for it. It is optional, and a local agent has one second for all answers.
+const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// How long a server is unhealthy before that counts. Autopilot says so after 200 ms without contact,
+/// which happens on any busy machine.
+const UNHEALTHY_TIME_MIN: SignedDuration = SignedDuration::from_secs(5);
 
 /// Path of the autopilot settings.
 pub(super) const AUTOPILOT: &str = "/v1/operator/autopilot/configuration";
@@ -45,9 +63,20 @@ pub(super) async fn ask(name: &str, agent: &impl Fetch) -> Option<Answers> {
                 // Stale read: a leader without a quorum would block on a consistent one and then
                 // count as silent.
                 let path = format!("{AUTOPILOT}?stale");
-                let settings = timeout(SETTINGS_TIME_MAX, agent.fetch(&path)).await;
+                let (settings, health) = futures::join!(
+                    timeout(SETTINGS_TIME_MAX, agent.fetch(&path)),
+                    timeout(HEALTH_TIME_MAX, agent.fetch(AUTOPILOT_STATE))
+                );
+                if let Ok(Ok(health)) = health {
+                    answers.unhealthy = unhealthy(&health, Timestamp::now());
+                }
                 let settings = settings.ok().and_then(Result::ok);
                 answers.min_quorum = settings.as_ref().and_then(min_quorum);
+            }
+            if answers.raft.is_some()
+                && let Ok((StatusCode::SERVICE_UNAVAILABLE, why)) = agent.readiness().await
+            {
+                why.trim().clone_into(&mut answers.not_ready);
             }
             Some(answers)
         }
@@ -56,6 +85,17 @@ pub(super) async fn ask(name: &str, agent: &impl Fetch) -> Option<Answers> {
             None
         }
     }
+}
+
+/// Names of the servers that have been unhealthy for [`UNHEALTHY_TIME_MIN`].
+fn unhealthy(state: &Value, now: Timestamp) -> Vec<String> {
+    let name = |server: &Value| {
+        let since: Timestamp = server["StableSince"].as_str()?.parse().ok()?;
+        let lasts = server["Healthy"] == false && now.duration_since(since) >= UNHEALTHY_TIME_MIN;
+        server["Name"].as_str().filter(|_| lasts).map(str::to_owned)
+    };
+    let servers = state["Servers"].as_object().into_iter().flatten();
+    servers.filter_map(|(_, server)| name(server)).collect()
 }
 
 fn min_quorum(settings: &Value) -> Option<u32> {
@@ -123,6 +163,11 @@ mod tests {
                 _ => std::future::pending().await,
             }
         }
+
+        async fn readiness(&self) -> Result<(StatusCode, String), String> {
+            let why = "no contact with a quorum\n".to_owned();
+            Ok((StatusCode::SERVICE_UNAVAILABLE, why))
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -130,5 +175,14 @@ mod tests {
         let answers = ask("a", &Alone).await.expect("it answers");
         assert_eq!(answers.raft.map(|raft| raft.role), Some(RaftRole::Leader));
         assert_eq!(answers.min_quorum, None);
+        assert_eq!(answers.not_ready, "no contact with a quorum");
+    }
+
+    #[test]
+    fn a_server_counts_as_unhealthy_after_some_seconds() {
+        let server = |name: &str, healthy: bool, second: u8| json!({"Name": name, "Healthy": healthy, "StableSince": format!("2026-01-01T00:00:{second}Z")});
+        let state = json!({"Servers": {"1": server("a", true, 10), "2": server("b", false, 10), "3": server("c", false, 19)}});
+        let now = "2026-01-01T00:00:20Z".parse().unwrap();
+        assert_eq!(unhealthy(&state, now), ["b"]);
     }
 }

@@ -14,6 +14,7 @@ mod data_copy;
 mod diff;
 mod error;
 pub(crate) mod events;
+mod foreign_volumes;
 mod hibernation;
 mod image_check;
 mod managed_fields;
@@ -225,6 +226,9 @@ impl Kube {
     /// The status for this observation and step.
     pub fn status(&self, observed: &Observed, step: &Step, now: Timestamp) -> ConsulClusterStatus {
         let mut status = crate::status::status(&self.cluster, &self.desired, observed, step, now);
+        // Only steps write this record, and the observation is older than the step.
+        let written = self.cluster.status.as_ref();
+        status.bootstrap_server = written.and_then(|status| status.bootstrap_server.clone());
         let set = names::server(&self.name);
         for member in &mut status.members {
             let number = self.slot_number(&member.name);
@@ -455,9 +459,17 @@ impl Driver for Kube {
         (self.desired, self.objects.resizable) = self.desired_state()?;
         let versions = self.watched_secrets.clone();
         self.steady_check = Some(SteadyCheck::new(self.api(), versions, targets, &answers));
-        Ok(self
-            .objects
-            .observed(&self.cluster, &self.desired, answers, Timestamp::now()))
+        let foreign_volumes = self.observe_volumes(&answers).await?;
+        if foreign_volumes.is_some() {
+            self.objects.client_agents = self.daemon_pods().await?;
+        }
+        let now = Timestamp::now();
+        Ok(Observed {
+            foreign_volumes,
+            ..self
+                .objects
+                .observed(&self.cluster, &self.desired, answers, now)
+        })
     }
 
     async fn apply(&mut self, step: &Step) -> Result<(), Error> {

@@ -1,6 +1,7 @@
 //! Parses the JSON of an agent's HTTP API into [`Answers`].
 
 use agent_client::Address;
+use agent_types::alarm;
 use agent_types::formats::Formats;
 use serde::Deserialize;
 use serde_json::Value;
@@ -113,6 +114,9 @@ pub fn answers(
         // A newer agent may write versions that this operator cannot read.
         formats: Formats::deserialize(&own["Stats"]["formats"]).unwrap_or_default(),
         min_quorum: None,
+        not_ready: String::new(),
+        unhealthy: Vec::new(),
+        alarms: Deserialize::deserialize(&own["Stats"][alarm::INFO_BLOCK]).unwrap_or_default(),
     })
 }
 

@@ -1,7 +1,11 @@
 //! Step 7: clients, after the manual bootstrap.
 
+use agent_types::alarm::{Alarm, AlarmKind};
+use uuid::Uuid;
+
 use super::cluster_state::{ClusterState, startable};
 use super::{Slot, Step, Waiting};
+use crate::observe::Answers;
 
 /// Starts missing clients, lets them join, and stops those that are no longer in the spec. Not in a
 /// cluster that is about to hibernate, and only after its servers are back.
@@ -19,12 +23,22 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
     }
     let apart = |slot: &&Slot| {
         let agent = state.client(slot);
-        let apart = |answers: &crate::observe::Answers| !answers.sees_alive(&leader.slot.name);
+        // The servers of a former cluster had the same names.
+        let apart = |answers: &Answers| {
+            !answers.sees_alive(&leader.slot.name) || is_of_other_cluster(answers, state.cluster)
+        };
         agent.running().is_some()
             && !state.stopping(agent, slot)
             && agent.answers.as_ref().is_some_and(apart)
     };
     if let Some(slot) = slots.iter().find(apart) {
+        let answers = state.client(slot).answers.as_ref();
+        if answers.is_some_and(|answers| is_of_other_cluster(answers, state.cluster)) {
+            // A client stays with its cluster until it leaves.
+            return Some(Step::StopClient {
+                client: slot.name.clone(),
+            });
+        }
         let (to, address) = (leader.slot.name.clone(), leader.slot.address.clone());
         return Some(Step::Join {
             agent: slot.name.clone(),
@@ -39,6 +53,20 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
     unwanted.map(|(name, _)| Step::StopClient {
         client: name.clone(),
     })
+}
+
+/// Whether a client knows no server of this cluster, and has met another one.
+fn is_of_other_cluster(answers: &Answers, cluster: Option<Uuid>) -> bool {
+    let servers = answers.members.iter().filter(|member| member.server);
+    let known: Vec<_> = servers.filter_map(|member| member.cluster).collect();
+    if known.iter().any(|id| Some(*id) == cluster) {
+        return false;
+    }
+    let keys = answers.alarms.keys();
+    let mut kinds = keys.filter_map(|key| Some(Alarm::parse_info_key(key)?.0));
+    !known.is_empty()
+        || answers.cluster.is_some_and(|id| Some(id) != cluster)
+        || kinds.any(|kind| kind == AlarmKind::ForeignCluster)
 }
 
 pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {

@@ -244,7 +244,8 @@ impl<'a> ClusterState<'a> {
             .is_some_and(|own| matches!(own.status, GossipStatus::Leaving | GossipStatus::Left))
     }
 
-    /// Whether a quorum can rely on the server: it runs, responds, votes and has the log.
+    /// Whether a quorum can rely on the server: it runs, responds, votes, has the log, and could
+    /// take part in a write.
     pub fn caught_up(&self, slot: &Slot) -> bool {
         let agent = self.server(slot);
         agent.running().is_some()
@@ -256,6 +257,7 @@ impl<'a> ClusterState<'a> {
                 .is_some_and(|raft| raft.role != RaftRole::Shutdown && raft.last_log_index > 0)
             && self.votes(slot)
             && self.says_voter(slot)
+            && self.unfit(slot).is_none()
             && self
                 .behind(slot)
                 .is_some_and(|behind| behind <= self.desired.update_policy.max_lag())

@@ -35,10 +35,19 @@ pub fn explain(step: &Step) -> &'static str {
             "it formed a cluster of its own without any other member; no data is deleted, and it joins with an empty folder"
         }
         Step::MoveAside { .. } => {
-            "spec.recovery.moveAside asks for it, and the server does not start or has data of another cluster; no data is deleted"
+            "spec.recovery.moveAside asks for it, and the server does not start, or its data is not that of the others; no data is deleted"
         }
         Step::RecoverQuorum(_) => {
             "too few voters are left to elect a leader, and spec.recovery confirms this survivor"
+        }
+        Step::StopCopies { .. } => {
+            "they have the identities of another cluster's agents, and know their addresses"
+        }
+        Step::CloneVolumes { .. } => {
+            "spec.recovery confirms that the volumes are a copy; no data is deleted"
+        }
+        Step::MoveVolumes { .. } => {
+            "spec.recovery confirms that the former ConsulCluster is gone for good"
         }
         Step::TransferLeader { .. } => {
             "the leader is stopped next, after a caught-up voter has taken over"
@@ -73,7 +82,9 @@ pub fn explain(step: &Step) -> &'static str {
         Step::StartClients(_) => {
             "the manual bootstrap is complete: the first server is back, and none runs with -bootstrap"
         }
-        Step::StopClient { .. } => "it is no longer in the spec, or has an outdated configuration",
+        Step::StopClient { .. } => {
+            "it is no longer in the spec, has an outdated configuration, or belongs to another cluster"
+        }
         Step::StopClients => {
             "all servers are caught-up voters, so the cluster can hibernate; clients leave while there is a leader to record it"
         }
@@ -98,6 +109,7 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::Leader => "only a leader knows which servers belong to the cluster",
         Waiting::Peer(_) | Waiting::Voters { .. } => "a server counts once it is a voter",
         Waiting::Replication { .. } => "a server counts once it has the leader's log",
+        Waiting::NotReady { .. } => "a server counts while it could take part in a write",
         Waiting::Exit(_) => "one server is taken down at a time",
         Waiting::FlagInGossip { .. } => {
             "the bootstrap is complete when no agent sees the bootstrap tag"

@@ -231,7 +231,7 @@ fn data_beyond_spec(state: &ClusterState<'_>) -> Option<Step> {
     }))
 }
 
-/// Step 4: every running server responds, votes and has the leader's log.
+/// Step 4: every running server responds, votes, has the leader's log and is ready.
 pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
     let wait = |waiting| Some(Step::Wait(waiting));
     for slot in state.slots() {
@@ -295,6 +295,12 @@ pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
         return wait(Waiting::Replication {
             server: slot.name.clone(),
             behind,
+        });
+    }
+    if let Some((slot, why)) = running().find_map(|slot| Some((slot, state.unfit(slot)?))) {
+        return wait(Waiting::NotReady {
+            server: slot.name.clone(),
+            reason: why.to_owned(),
         });
     }
     // A server that lost its data is listed as a voter until the leader has replaced its old peer.

@@ -184,7 +184,7 @@ pub(super) fn unknown_voter(state: &ClusterState<'_>) -> Option<Step> {
 
 /// Transfers the leadership to the caught-up server with the lowest ordinal, which is replaced
 /// last.
-fn transfer_leadership(state: &ClusterState<'_>, leader: Leader<'_>) -> Option<Step> {
+pub(super) fn transfer_leadership(state: &ClusterState<'_>, leader: Leader<'_>) -> Option<Step> {
     let next = state
         .desired
         .wanted()

@@ -7,6 +7,8 @@
 use std::cmp::Reverse;
 
 use super::cluster_state::{ClusterState, startable};
+use super::reconfigure::transfer_leadership;
+use super::safety::{StopMode, may_stop};
 use super::{QuorumRecovery, RecoveryOffer, Slot, Stall, Step, hash};
 use crate::crd::MoveAside;
 use crate::observe::Process;
@@ -101,8 +103,8 @@ fn asked<'a>(state: &ClusterState<'a>) -> Option<&'a MoveAside> {
     (!state.slots().iter().any(moved)).then_some(asked)
 }
 
-/// Moves data aside that prevents a server from starting or that belongs to another cluster, if the
-/// spec asks for it.
+/// Moves data aside that prevents a server from starting, belongs to another cluster, or differs from
+/// that of the other servers, if the spec asks for it.
 pub(super) fn move_aside(state: &ClusterState<'_>) -> Option<Step> {
     let MoveAside { server, token } = asked(state)?;
     let slot = state.slots().iter().find(|slot| slot.name == *server)?;
@@ -114,7 +116,14 @@ pub(super) fn move_aside(state: &ClusterState<'_>) -> Option<Step> {
     };
     // Data of another cluster is only moved if there is a leader to join.
     let stranger = state.foreign(slot).is_some() && state.leader.is_some_and(|l| l.slot != slot);
-    (fails || stranger).then(|| Step::MoveAside {
+    // Such a server may vote or lead. Until it can be spared, the other stages go on.
+    let differs = state.damage(slot).is_some()
+        && state.voters() > 1
+        && may_stop(state, slot, StopMode::Stop).is_ok();
+    if let Some(leader) = state.leader.filter(|leader| differs && leader.slot == slot) {
+        return transfer_leadership(state, leader);
+    }
+    (fails || stranger || differs).then(|| Step::MoveAside {
         server: server.clone(),
         token: token.clone(),
     })

@@ -122,6 +122,23 @@ pub enum Step {
     },
     /// Recover the quorum with one server, as `spec.recovery` confirms.
     RecoverQuorum(QuorumRecovery),
+    /// Stop all agents, because the volumes have the data of another ConsulCluster.
+    StopCopies {
+        /// `NAMESPACE/NAME` of that ConsulCluster.
+        from: String,
+    },
+    /// Make the data of another ConsulCluster a new cluster, as `spec.recovery` confirms.
+    CloneVolumes {
+        /// `NAMESPACE/NAME` of that ConsulCluster.
+        from: String,
+        /// Node name of the server whose data the new cluster starts with.
+        voter: String,
+    },
+    /// Continue the cluster of another ConsulCluster, as `spec.recovery` confirms.
+    MoveVolumes {
+        /// `NAMESPACE/NAME` of that ConsulCluster.
+        from: String,
+    },
     /// Transfer the leadership before the leader is stopped.
     TransferLeader {
         /// Node name of the leader.
@@ -250,6 +267,13 @@ pub enum Waiting {
         /// Number of missing entries.
         behind: u64,
     },
+    /// A voter could not take part in a write.
+    NotReady {
+        /// Node name.
+        server: String,
+        /// Why not, in its own words or those of the leader.
+        reason: String,
+    },
     /// An agent was told to stop and is still running.
     Exit(String),
     /// A member still has the tag `bootstrap` in gossip.
@@ -319,6 +343,18 @@ pub enum Stall {
         /// The recovery that can be confirmed. Absent if no survivor exists.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         offer: Option<RecoveryOffer>,
+    },
+    /// The volumes have the data of another ConsulCluster.
+    ForeignVolumes {
+        /// `NAMESPACE/NAME` of that ConsulCluster.
+        from: String,
+        /// The server whose data a clone would start with. Absent if the spec leaves none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        voter: Option<String>,
+        /// Value of `spec.recovery.token` that confirms a clone.
+        clone_code: String,
+        /// Value that confirms a move.
+        move_code: String,
     },
     /// `spec.recovery.moveAside` names a server whose data is in use.
     DataInUse {
@@ -464,6 +500,17 @@ impl Display for Step {
                 "recover the quorum: {} goes on alone with its log up to {}-{}",
                 alone.server, alone.last_log_term, alone.last_log_index
             ),
+            Step::StopCopies { from } => write!(
+                f,
+                "stop all agents, because the volumes have the data of ConsulCluster {from}"
+            ),
+            Step::CloneVolumes { from, voter } => write!(
+                f,
+                "clone ConsulCluster {from}: a new cluster starts with the data of {voter}"
+            ),
+            Step::MoveVolumes { from } => {
+                write!(f, "continue the cluster of ConsulCluster {from} here")
+            }
             Step::TransferLeader { from, to, .. } => {
                 write!(f, "transfer the leadership from {from} to {to}")
             }
@@ -546,6 +593,7 @@ impl Display for Waiting {
             Waiting::Replication { server, behind } => {
                 write!(f, "{server} is {behind} log entries behind the leader")
             }
+            Waiting::NotReady { server, reason } => write!(f, "{server} is not ready: {reason}"),
             Waiting::Exit(agent) => write!(f, "{agent} is stopping"),
             Waiting::FlagInGossip { server, seen_by } => {
                 write!(
@@ -634,6 +682,31 @@ impl Display for Stall {
                     "{alive} of {voters} voters still have their data and {needed} are needed: restore the data of the others"
                 )?;
                 offer.as_ref().map_or(Ok(()), |offer| write!(f, "{offer}"))
+            }
+            Stall::ForeignVolumes {
+                from,
+                voter,
+                clone_code,
+                move_code,
+            } => {
+                write!(
+                    f,
+                    "the volumes have the data of ConsulCluster {from}, so no agent starts: "
+                )?;
+                match voter {
+                    Some(voter) => write!(
+                        f,
+                        "if they are a copy, make it a cluster of its own with the data of {voter} by setting \
+                         {{\"spec\":{{\"recovery\":{{\"token\":\"{clone_code}\"}}}}}}"
+                    ),
+                    None => f.write_str(
+                        "for a clone, spec.servers and spec.recovery.survivor must include a server with such a volume",
+                    ),
+                }?;
+                write!(
+                    f,
+                    "; if {from} is gone for good and continues here, set that token to \"{move_code}\""
+                )
             }
             Stall::DataInUse { server } => write!(
                 f,

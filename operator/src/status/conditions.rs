@@ -4,7 +4,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
-use super::{foreign, stall_reason};
+use super::{alarms, foreign, stall_reason};
 use crate::crd::condition;
 use crate::observe::{BootstrapState, GossipStatus};
 use crate::plan::{ClusterState, Slot, Step, Waiting};
@@ -51,16 +51,18 @@ pub(super) fn conditions(
 ) -> Vec<Condition> {
     let available = hibernated(state, step).unwrap_or_else(|| available(state));
     let (single, bootstrapped) = (single_cluster(state), bootstrapped(state));
+    let consistent = consistent(state);
     let said = [
         (
             condition::READY,
-            ready(step, &available, &single, &bootstrapped),
+            ready(step, [&available, &single, &consistent, &bootstrapped]),
         ),
         (condition::RECONCILING, reconciling(step)),
         (condition::STALLED, stalled(step)),
         (condition::BOOTSTRAPPED, bootstrapped),
         (condition::SINGLE_CLUSTER, single),
         (condition::AVAILABLE, available),
+        (condition::CONSISTENT, consistent),
     ];
     said.into_iter()
         .map(|(name, said)| to_condition(name, said, before, now, generation))
@@ -106,13 +108,8 @@ pub(super) fn objects_applied(
 }
 
 /// The first condition that is not `True` decides.
-fn ready(
-    step: &Step,
-    available: &ConditionValue,
-    single: &ConditionValue,
-    bootstrapped: &ConditionValue,
-) -> ConditionValue {
-    for said in [available, single, bootstrapped] {
+fn ready(step: &Step, needed: [&ConditionValue; 4]) -> ConditionValue {
+    for said in needed {
         match said.status {
             "False" => return no(said.reason, said.message.clone()),
             "Unknown" => return unknown(said.reason, said.message.clone()),
@@ -192,8 +189,9 @@ fn available(state: &ClusterState<'_>) -> ConditionValue {
     if silent(state) {
         return unknown("NoAnswer", silence(state));
     }
+    let impaired = impaired(state);
     let Some(leader) = state.leader else {
-        return no("NoLeader", "there is no leader");
+        return no("NoLeader", format!("there is no leader{impaired}"));
     };
     // Also counts voters that are about to stop or trail a little: they still accept writes. A new
     // voter may not know its cluster yet when it is queried before the leader.
@@ -201,15 +199,37 @@ fn available(state: &ClusterState<'_>) -> ConditionValue {
         state.votes(slot) && state.server(slot).answers.is_some() && state.foreign(slot).is_none()
     };
     let voters = state.voters();
-    let counted = state.slots().iter().filter(votes_now).count();
+    let responding = || state.slots().iter().filter(votes_now);
     let message = format!(
-        "{} is the leader, {counted} of {voters} voters respond",
-        leader.slot.name
+        "{} is the leader, {} of {voters} voters respond{impaired}",
+        leader.slot.name,
+        responding().count()
     );
-    if counted > voters / 2 {
+    let writes = |slot: &&Slot| state.impaired(slot).is_none();
+    if writes(&leader.slot) && responding().filter(writes).count() > voters / 2 {
         yes("Quorum", message)
     } else {
         no("NoQuorum", message)
+    }
+}
+
+/// The servers that cannot take part in a write, with the reasons, to be appended to a message.
+fn impaired(state: &ClusterState<'_>) -> String {
+    let reason = |slot: &Slot| Some(format!("; {}: {}", slot.name, state.impaired(slot)?));
+    let mut text: String = state.slots().iter().filter_map(reason).collect();
+    if text.contains("no room on the disk") {
+        text.push_str("; grow the volumes with spec.storage.size");
+    }
+    text
+}
+
+fn consistent(state: &ClusterState<'_>) -> ConditionValue {
+    let responds = |slot: &Slot| state.server(slot).answers.is_some();
+    match alarms::summary(state) {
+        Some((kind, lines)) if kind.is_critical() => no(alarms::reason(kind), lines),
+        Some((kind, lines)) => yes(alarms::reason(kind), lines),
+        None if state.slots().iter().any(responds) => yes("NoAlarm", "no server has an alarm"),
+        None => unknown("NoAnswer", silence(state)),
     }
 }
 

@@ -297,3 +297,84 @@ fn transition_times_and_the_cluster_id_are_preserved() {
     assert_eq!(time(&second, "Ready"), later, "not ready any more");
     assert_eq!(second.cluster_id, first.cluster_id, "written once");
 }
+
+/// The answers of a server, to be changed.
+fn answers(observed: &mut Observed, number: usize) -> &mut Answers {
+    let agent = observed.servers.get_mut(&format!("d-server-{number}"));
+    agent.unwrap().answers.as_mut().unwrap()
+}
+
+fn message<'a>(status: &'a ConsulClusterStatus, name: &str) -> &'a str {
+    let mut conditions = status.conditions.iter();
+    &conditions.find(|c| c.type_ == name).unwrap().message
+}
+
+#[test]
+fn only_servers_that_could_take_part_in_a_write_count() {
+    let mut observed = healthy();
+    let full = "no room on the disk: 0 bytes";
+    answers(&mut observed, 2).not_ready = full.into();
+    let status = of(&observed, None);
+    assert_eq!(status.ready.as_deref(), Some("2/3"));
+    assert_eq!(said(&status, "Ready"), ("False", "Progressing"));
+    assert_eq!(said(&status, "Available"), ("True", "Quorum"));
+    answers(&mut observed, 1).not_ready = "leaving".into();
+    assert_eq!(said(&of(&observed, None), "Available"), ("True", "Quorum"));
+    answers(&mut observed, 0).unhealthy = vec!["d-server-1".into()];
+    assert_eq!(
+        said(&of(&observed, None), "Available"),
+        ("False", "NoQuorum")
+    );
+
+    let mut observed = healthy();
+    answers(&mut observed, 0).not_ready = full.into();
+    let status = of(&observed, None);
+    assert_eq!(said(&status, "Available"), ("False", "NoQuorum"));
+    assert!(message(&status, "Available").contains("grow the volumes"));
+}
+
+#[test]
+fn of_two_histories_only_the_server_apart_from_the_leader_is_to_be_moved_aside() {
+    let mut observed = healthy();
+    for (by, about) in [(0, 2), (1, 2), (2, 0), (2, 1)] {
+        let key = format!("diverged_history.d-server-{about}");
+        answers(&mut observed, by)
+            .alarms
+            .insert(key, "Text.".into());
+    }
+    answers(&mut observed, 2).not_ready = "no leader is known".into();
+    let status = of(&observed, None);
+    assert_eq!(said(&status, "Consistent"), ("False", "DivergedHistory"));
+    assert_eq!(said(&status, "Ready"), ("False", "DivergedHistory"));
+    let lines: Vec<_> = message(&status, "Consistent").lines().collect();
+    let [line] = lines.as_slice() else {
+        panic!("{lines:?}")
+    };
+    assert!(
+        line.contains(r#""moveAside":{"server":"d-server-2""#),
+        "{line}"
+    );
+}
+
+#[test]
+fn a_refused_contact_is_one_warning_and_the_cluster_stays_ready() {
+    use crate::driver::kube::events::status_changes;
+    let with = |text: &str| {
+        let mut observed = healthy();
+        let alarms = &mut answers(&mut observed, 1).alarms;
+        alarms.insert("foreign_cluster.other".into(), text.into());
+        alarms.insert("of_a_later_release.other".into(), text.into());
+        of(&observed, None)
+    };
+    let (calm, first, later) = (of(&healthy(), None), with("Once."), with("Twice."));
+    assert_eq!(said(&calm, "Consistent"), ("True", "NoAlarm"));
+    assert_eq!(said(&first, "Consistent"), ("True", "ForeignCluster"));
+    assert_eq!(said(&first, "Ready").0, "True");
+    let events = status_changes(Some(&calm), &first);
+    let events: Vec<_> = events
+        .iter()
+        .map(|e| (e.reason, &*e.note, e.warning))
+        .collect();
+    assert_eq!(events, [("ForeignCluster", "other: Once.", true)]);
+    assert_eq!(status_changes(Some(&first), &later), []);
+}

@@ -466,6 +466,9 @@ impl Fake {
             }
             Step::RepairSecondBootstrap { server, cluster } => self.repair(server, *cluster),
             Step::MoveAside { server, token } => self.move_aside_on(server, token),
+            Step::StopCopies { .. } | Step::CloneVolumes { .. } | Step::MoveVolumes { .. } => {
+                panic!("these agents have no volumes")
+            }
             Step::RecoverQuorum(alone) => {
                 self.kill(&alone.server);
                 let (raft_id, index) = (&alone.raft_id, alone.last_log_index);

@@ -160,6 +160,9 @@ impl World {
             .filter(|s| !s.is_empty())
             .map(decode)
             .collect();
+        if path == "/apis/consulcluster.dev/v1alpha1/consulclusters" {
+            return self.read(&["consulclusters"], &query);
+        }
         let Some(at) = segments.iter().position(|segment| segment == "namespaces") else {
             return refuse(StatusCode::NOT_FOUND, "NotFound");
         };
@@ -400,7 +403,8 @@ impl World {
             return refuse(StatusCode::CONFLICT, "Conflict");
         }
         let id = &object["status"]["clusterID"];
-        if !id.is_null() && *id != body["status"]["clusterID"] {
+        let is_kept = |field: &&str| *id == body["status"][*field];
+        if !id.is_null() && !["clusterID", "replacedClusterID"].iter().any(is_kept) {
             return refuse(
                 StatusCode::UNPROCESSABLE_ENTITY,
                 "clusterID is written once",
@@ -523,6 +527,8 @@ impl World {
                 return ok(&own);
             }
             "/v1/agent/members" => return ok(&controllers::members(&answers)),
+            "/v1/agent/ready" => return (StatusCode::OK, "ready".to_owned()),
+            "/v1/operator/autopilot/state" => return ok(&json!({"Servers": {}})),
             "/v1/catalog/nodes" => return ok(&self.catalog_nodes()),
             "/v1/operator/raft/configuration" => return ok(&controllers::configuration(&answers)),
             "/v1/operator/autopilot/configuration" => return self.autopilot(&pod, &answers, body),

@@ -13,6 +13,7 @@ mod backup;
 mod cluster_secrets;
 mod consul_objects;
 mod data_copy;
+mod foreign_volumes;
 mod hibernation;
 mod image_check;
 mod perturbation;

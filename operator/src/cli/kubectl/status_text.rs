@@ -12,6 +12,7 @@ use crate::crd::{
 };
 use crate::names;
 use crate::observe::Answers;
+use crate::status::alarms;
 
 /// Everything that the output shows.
 pub(super) struct StatusInput<'a> {
@@ -267,6 +268,7 @@ fn state(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
         condition::BOOTSTRAPPED,
         condition::SINGLE_CLUSTER,
         condition::AVAILABLE,
+        condition::CONSISTENT,
         condition::STALLED,
         condition::OBJECTS_APPLIED,
     ] {
@@ -279,7 +281,8 @@ fn state(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
         // Most conditions of a hibernated cluster only say again that nothing runs.
         let repeats = status.is_hibernated()
             && !matches!(name, condition::STALLED | condition::OBJECTS_APPLIED);
-        if (found.status == good || repeats) && name != condition::READY {
+        let warns = name == condition::CONSISTENT && alarms::parse_line(&found.message).is_some();
+        if ((found.status == good && !warns) || repeats) && name != condition::READY {
             continue;
         }
         let since = age(found.last_transition_time.0, input.now);

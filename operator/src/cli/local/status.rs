@@ -5,11 +5,12 @@ use k8s_openapi::jiff::Timestamp;
 use serde_yaml::with::singleton_map_recursive;
 
 use super::{ClusterSelector, locate};
-use crate::crd::{ConsulCluster, ConsulClusterStatus, MemberRole, MemberStatus};
+use crate::crd::{ConsulCluster, ConsulClusterStatus, MemberRole, MemberStatus, condition};
 use crate::driver::Driver;
 use crate::driver::local::cluster_dir::ClusterDir;
 use crate::observe::{Agent, Observed};
 use crate::plan::plan;
+use crate::status::alarms;
 
 /// Arguments of `operator local status`.
 #[derive(Debug, clap::Args)]
@@ -66,7 +67,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     })
 }
 
-/// The columns of `kubectl get`, then one line per agent.
+/// The columns of `kubectl get`, then one line per agent and per alarm.
 fn tables(
     cluster: &ConsulCluster,
     status: &ConsulClusterStatus,
@@ -88,7 +89,12 @@ fn tables(
     agents.extend(status.members.iter().map(|m| server_row(m, observed)));
     agents.extend(observed.clients.iter().map(client_row));
     let whole = cluster_table(cluster, status, wide);
-    format!("{}\n{}", table(&whole), table(&agents))
+    let conditions = status.conditions.iter();
+    let consistent = conditions.filter(|found| found.type_ == condition::CONSISTENT);
+    let lines = consistent.flat_map(|found| found.message.lines());
+    let lines = lines.filter(|line| alarms::parse_line(line).is_some());
+    let alarms: String = lines.map(|line| format!("\nalarm: {line}\n")).collect();
+    format!("{}\n{}{alarms}", table(&whole), table(&agents))
 }
 
 /// The text, or `-`.

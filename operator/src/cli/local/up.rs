@@ -10,7 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::progress::Progress;
-use super::{down, locate, snapshot};
+use super::{copy, down, locate, snapshot};
 use crate::agent_config::web_interface;
 use crate::crd::{ConsulCluster, ConsulClusterStatus, warnings, warnings_local};
 use crate::driver::Driver;
@@ -163,7 +163,8 @@ impl Up {
             address::check(base)?;
         }
         let cluster_dir = ClusterDir::open(&locate::path(&name, args.dir.as_deref()))?;
-        let state = cluster_dir.load();
+        let agent = PathBuf::from(display_path(&program));
+        let state = copy::adopt(&cluster_dir, cluster_dir.load(), &agent)?;
         if let Some(before) = &state.cluster {
             check_change(before, &cluster)?;
         }

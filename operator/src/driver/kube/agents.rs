@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use agent_client::Address;
 use futures::future::join_all;
-use http::{Method, Request};
+use http::{Method, Request, StatusCode};
 use serde_json::Value;
 
 use super::super::agent_query::{self, Fetch};
@@ -345,6 +345,12 @@ impl Fetch for Asked<'_> {
         let (way, target) = (&self.way, self.target);
         let text = way.call(target, Method::GET, path, String::new()).await?;
         serde_json::from_str(&text).map_err(|e| e.to_string())
+    }
+
+    async fn readiness(&self) -> Result<(StatusCode, String), String> {
+        let (way, path) = (&self.way, agent_query::READY);
+        way.send(self.target, Method::GET, path, String::new())
+            .await
     }
 }
 

@@ -49,6 +49,9 @@ impl Kube {
             }
             Step::MoveAside { server, token } => self.move_aside(server, token).await,
             Step::RecoverQuorum(alone) => self.recover(alone).await,
+            Step::StopCopies { from: _ } => self.stop_copies().await,
+            Step::CloneVolumes { from: _, voter } => self.clone_volumes(voter).await,
+            Step::MoveVolumes { from } => self.move_volumes(from).await,
             Step::RemoveServer { server } => self.remove(server).await,
             Step::SetMinQuorum { leader, servers } => {
                 self.check_leadership()?;
@@ -216,6 +219,7 @@ impl Kube {
             return self.stop_unformed().await;
         }
         let image = self.image()?;
+        self.stop_former_clients().await?;
         self.put(&objects::permit(&self.cluster)).await?;
         let set = objects::first_server(&self.cluster, &image);
         self.apply_workload(&set, None).await
@@ -234,7 +238,7 @@ impl Kube {
 
     /// Number of replicas that includes all wanted servers with a volume, or all that were stopped
     /// together.
-    fn with_volumes(&self) -> usize {
+    pub(super) fn with_volumes(&self) -> usize {
         if let Some(hibernation) = self.objects.hibernation() {
             return hibernation.servers;
         }

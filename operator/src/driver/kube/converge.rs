@@ -123,6 +123,14 @@ impl Kube {
             if let (Some(found), true) = (found, wanted.hibernated) {
                 objects::keep_config(&mut object, &found.value);
             }
+            if let (Some(found), false) = (found, wanted.whole) {
+                // Nothing would write these again.
+                for key in [names::CLONE, names::MOVED] {
+                    if let Some(order) = found.value["data"].get(key) {
+                        object.value["data"][key] = order.clone();
+                    }
+                }
+            }
             let has_settings = |value: &Value| value["data"][names::LIVE_SETTINGS_FILE].is_string();
             if found.is_some_and(|found| has_settings(&found.value)) && !has_settings(&object.value)
             {
@@ -184,7 +192,10 @@ impl Kube {
             return self.apply_service(live, object).await;
         }
         if let Some(live) = live {
-            let order = !live.value["data"][names::RECOVERY].is_null();
+            let has = |key: &&str| !live.value["data"][*key].is_null();
+            let order = [names::RECOVERY, names::CLONE, names::MOVED]
+                .iter()
+                .any(has);
             if holds(&live.value, &object.value) && !(order && whole) {
                 return Ok(());
             }
@@ -362,13 +373,14 @@ impl Kube {
         Ok(volumes::problems(&sizes, &size, &refused, class))
     }
 
-    /// Records on each claim the cluster ID and the security stages. Backups of volumes keep
-    /// annotations, but rarely the status of a resource. Returns what is impossible.
+    /// Records on each claim the cluster ID, the owner and the security stages. Backups of volumes
+    /// keep annotations, but rarely the status of a resource. Returns what is impossible.
     ///
     /// # Errors
     /// The API server's, if it may pass.
     async fn annotate_claims(&mut self, observed: &Observed) -> Result<Vec<Problem>, Error> {
-        let BootstrapState::Done(id) = &observed.bootstrap else {
+        let (BootstrapState::Done(id), None) = (&observed.bootstrap, &observed.foreign_volumes)
+        else {
             return Ok(Vec::new());
         };
         let mut missing = Vec::new();
@@ -380,7 +392,10 @@ impl Kube {
             if agent.and_then(|agent| agent.cluster()) != Some(*id) {
                 continue;
             }
-            let mut notes = BTreeMap::from([(names::CLUSTER_ID, id.to_string())]);
+            let mut notes = BTreeMap::from([
+                (names::CLUSTER_ID, id.to_string()),
+                (names::OWNER, self.owner()),
+            ]);
             if let Some(secrets) = &self.secrets {
                 notes.insert(security::STAGES, secrets.stages.to_string());
             }

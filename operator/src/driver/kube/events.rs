@@ -5,6 +5,7 @@ use crate::crd::{ConsulClusterStatus, condition};
 use crate::observe::{Observed, RaftData};
 use crate::plan::{ClusterState, Desired, Slot, Step};
 use crate::problem::Problem;
+use crate::status::alarms;
 
 /// An Event to publish once.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -159,7 +160,27 @@ pub(crate) fn status_changes(
             });
         }
     }
+    events.extend(new_alarms(before, after));
     events
+}
+
+/// One warning for each alarm that the stored status does not have.
+fn new_alarms(before: &ConsulClusterStatus, after: &ConsulClusterStatus) -> Vec<ClusterEvent> {
+    fn lines(status: &ConsulClusterStatus) -> impl Iterator<Item = &str> {
+        let all = status.conditions.iter();
+        let found = all.filter(|c| c.type_ == condition::CONSISTENT);
+        found.flat_map(|c| c.message.lines())
+    }
+    let known: Vec<_> = lines(before).filter_map(alarms::parse_line).collect();
+    let event = |line: &str| {
+        let (kind, _) = alarms::parse_line(line).filter(|alarm| !known.contains(alarm))?;
+        Some(ClusterEvent {
+            reason: alarms::reason(kind),
+            note: line.split_once(' ')?.1.to_owned(),
+            warning: true,
+        })
+    };
+    lines(after).filter_map(event).collect()
 }
 
 /// Events for what is impossible and not in the stored status yet, so that each is published once.
@@ -204,6 +225,9 @@ pub(crate) fn step(step: &Step, observed: &Observed) -> Option<ClusterEvent> {
         Step::RepairSecondBootstrap { .. } => "RepairSecondBootstrap",
         Step::MoveAside { .. } => "MoveAside",
         Step::RecoverQuorum(_) => "RecoverQuorum",
+        Step::StopCopies { .. } => "StopCopies",
+        Step::CloneVolumes { .. } => "CloneVolumes",
+        Step::MoveVolumes { .. } => "MoveVolumes",
         Step::TransferLeader { .. } => "TransferLeader",
         Step::RemoveServer { .. } => "RemoveServer",
         Step::ForgetServer { .. } => "ForgetServer",

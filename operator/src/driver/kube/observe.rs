@@ -34,7 +34,7 @@ pub(super) struct KubeObjects {
     pub clients: Option<StatefulSet>,
     /// Pods of servers and clients.
     pub pods: Vec<Pod>,
-    /// Pods of the DaemonSet. Only read before a hibernation, which waits for them.
+    /// Pods of the DaemonSet. Only read when they are to be stopped.
     pub client_agents: Vec<Pod>,
     /// Pods that check another image.
     pub checks: Vec<Pod>,

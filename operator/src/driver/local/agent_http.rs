@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agent_client::{Client, Error};
 use futures::future::join_all;
+use http::{Method, StatusCode};
 use serde_json::Value;
 
 use super::super::agent_query::{self, Fetch};
@@ -100,5 +101,12 @@ impl Fetch for AgentClient {
             true => self.agent.get_json(path).await,
             false => self.servers.get_json(path).await,
         }
+    }
+
+    async fn readiness(&self) -> Result<(StatusCode, String), Error> {
+        let (path, body) = (agent_query::READY, Vec::new().into());
+        let response = self.agent.request(Method::GET, path, body).await?;
+        let text = String::from_utf8_lossy(&response.body).into_owned();
+        Ok((response.status, text))
     }
 }

@@ -1,6 +1,7 @@
 //! The directory of a local cluster: the operator's state and lock, and the agents' data
 //! directories and logs. The resource may contain keys and tokens, so only the owner can read it.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
@@ -9,6 +10,7 @@ use std::path::{Path, PathBuf};
 use agent_env::{RealDisk, text_file, write_atomic};
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::process::Identity;
 use crate::crd::ConsulCluster;
@@ -33,6 +35,9 @@ pub struct State {
     /// Record of the servers that `spec.hibernate` stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hibernation: Option<Hibernation>,
+    /// Path of the directory when the cluster was last started, by which a copy is recognised.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<PathBuf>,
     /// Address of the first server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<std::net::Ipv4Addr>,
@@ -42,6 +47,19 @@ pub struct State {
     /// The resource as last used, with its status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ConsulCluster>,
+}
+
+/// Content of a server's `raft/identity.json`.
+#[derive(Deserialize)]
+struct RaftIdentity {
+    cluster_id: Option<Uuid>,
+    promised_to: Option<Uuid>,
+}
+
+impl RaftIdentity {
+    fn read(data: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(data.join("raft/identity.json")).ok()?).ok()
+    }
 }
 
 /// Why the directory cannot be used.
@@ -189,19 +207,13 @@ impl ClusterDir {
 
     /// State of a server's `raft/` folder, as far as files show it.
     pub fn raft_data(&self, name: &str) -> RaftData {
-        #[derive(Deserialize)]
-        struct Identity {
-            cluster_id: Option<uuid::Uuid>,
-            promised_to: Option<uuid::Uuid>,
-        }
         let raft = self.data(name).join("raft");
         if !raft.exists() {
             return RaftData::Absent;
         }
-        let identity = fs::read(raft.join("identity.json")).ok();
-        match identity.and_then(|text| serde_json::from_slice::<Identity>(&text).ok()) {
+        match RaftIdentity::read(&self.data(name)) {
             // A server stores the cluster ID before the first log entry of that cluster.
-            Some(Identity {
+            Some(RaftIdentity {
                 cluster_id: None,
                 promised_to: None,
             }) => RaftData::Blank,
@@ -211,6 +223,22 @@ impl ClusterDir {
             }
             None => RaftData::Present,
         }
+    }
+
+    /// IDs of the clusters that the servers' data belongs to.
+    pub fn cluster_ids(&self) -> BTreeSet<Uuid> {
+        let id = |name: &String| RaftIdentity::read(&self.data(name))?.cluster_id;
+        self.agents("").iter().filter_map(id).collect()
+    }
+
+    /// Whether `agent clone` has moved data of that cluster aside here.
+    pub fn is_clone_of(&self, cluster: Uuid) -> bool {
+        let names = self.agents("");
+        let dirs = names.iter().flat_map(|name| fs::read_dir(self.data(name)));
+        // Only its `before-clone-TIME` has a `raft/` inside.
+        let entries = dirs.flatten().flatten();
+        let mut former = entries.filter_map(|entry| RaftIdentity::read(&entry.path()));
+        former.any(|identity| identity.cluster_id == Some(cluster))
     }
 
     /// Moves a server's `raft/` folder aside. The new name contains the time.

@@ -65,7 +65,7 @@ impl Connection {
         body: String,
     ) -> Result<(StatusCode, String), AgentError> {
         let call = async {
-            let (status, body) = self.send(method, path, body).await?;
+            let (status, body) = self.way.send(&self.target, method, path, body).await?;
             match is_unavailable(status, &body) {
                 true => Err(body),
                 false => Ok((status, body)),
@@ -73,21 +73,26 @@ impl Connection {
         };
         bounded(&self.target, EXCHANGE_TIME_MAX, call).await
     }
+}
 
-    async fn send(
+impl Way {
+    /// Sends a request, and returns status and body of the agent's answer. A direct one has the
+    /// token of its client.
+    pub(super) async fn send(
         &self,
+        target: &Target,
         method: Method,
         path: &str,
         body: String,
     ) -> Result<(StatusCode, String), String> {
-        let (status, body) = match &self.way {
+        let (status, body) = match self {
             Way::Direct(client) => {
                 let response = client.request(method, path, body.into()).await;
                 let response = response.map_err(|e| e.to_string())?;
                 (response.status, response.body)
             }
             Way::Proxy(client) => {
-                let request = proxy_request(&self.target, method, path, body);
+                let request = proxy_request(target, method, path, body);
                 let request = request.map_err(|e| e.to_string())?;
                 let response = client.send(request.map(kube::client::Body::from)).await;
                 let response = response.map_err(|e| e.to_string())?;

@@ -1,0 +1,38 @@
+//! Recognises the directory of a local cluster that was copied, or copied and cloned.
+
+use std::path::Path;
+
+use anyhow::{Result, bail};
+
+use crate::driver::local::cluster_dir::{ClusterDir, State};
+use crate::observe::BootstrapState;
+
+/// Refuses the copy of a directory that still exists. Otherwise returns the state for this directory,
+/// with the new cluster ID if `agent clone` has given it one. `agent` is the path of that program.
+pub(super) fn adopt(cluster_dir: &ClusterDir, mut state: State, agent: &Path) -> Result<State> {
+    let (here, ids) = (cluster_dir.path(), cluster_dir.cluster_ids());
+    let home = state.home.replace(here.to_owned());
+    let original = home.and_then(|home| ClusterDir::open_read_only(&home).ok());
+    if let Some(original) = original.filter(|original| original.path() != here)
+        && let Some(id) = original.cluster_ids().intersection(&ids).next()
+    {
+        bail!(
+            "{here} is a copy of cluster {id} in {original}, and its agents would take the place of the \
+             original's. To make it a cluster of its own, run `{agent} clone {here}/*/` and start it again. \
+             If it replaces the original, delete or rename {original} first",
+            here = here.display(),
+            original = original.path().display(),
+            agent = agent.display(),
+        );
+    }
+    if let (BootstrapState::Done(recorded), Some(id), 1) =
+        (&state.bootstrap, ids.first(), ids.len())
+        && cluster_dir.is_clone_of(*recorded)
+    {
+        state.bootstrap = BootstrapState::Done(*id);
+        if let Some(status) = state.cluster.as_mut().and_then(|c| c.status.as_mut()) {
+            status.cluster_id = Some(id.to_string());
+        }
+    }
+    Ok(state)
+}

@@ -1,0 +1,48 @@
+//! Volumes with the data of another ConsulCluster: restored into another namespace, or under another
+//! name.
+//!
+//! Only a person knows whether the original still exists. So no agent runs until the spec confirms
+//! a clone or a move. Each code is a hash of both owners: one that is copied along with the spec
+//! confirms nothing elsewhere.
+
+use super::cluster_state::ClusterState;
+use super::{Stall, Step, hash};
+use crate::observe::Agent;
+
+/// Carries out what the spec confirms. Until then, stops all agents and reports the choice.
+pub(super) fn decide(state: &ClusterState<'_>) -> Option<Step> {
+    let found = state.observed.foreign_volumes.as_ref()?;
+    let from = found.owner.clone();
+    let hash = hash(&format!("{from} {}", found.here));
+    let (clone_code, move_code) = (format!("clone-{hash}"), format!("move-{hash}"));
+    let wanted = &state.desired.recovery;
+    let starts = |name: &&String| {
+        let mut slots = state.desired.wanted().iter();
+        slots.any(|slot| slot.name == **name)
+    };
+    let mut candidates = found.servers.iter().filter(starts);
+    let voter = match &wanted.survivor {
+        Some(survivor) => candidates.find(|name| *name == survivor),
+        None => candidates.next(),
+    };
+    if wanted.token.as_ref() == Some(&move_code) {
+        return Some(Step::MoveVolumes { from });
+    }
+    if let Some(voter) = voter.filter(|_| wanted.token.as_ref() == Some(&clone_code)) {
+        let voter = voter.clone();
+        return Some(Step::CloneVolumes { from, voter });
+    }
+    let runs = |agent: &Agent| agent.running().is_some_and(|running| !running.stopping);
+    let observed = state.observed;
+    let mut agents = observed.servers.values().chain(observed.clients.values());
+    // Servers that refuse their data send nothing, and their pods are the only evidence.
+    if !found.refused && agents.any(runs) {
+        return Some(Step::StopCopies { from });
+    }
+    Some(Step::Stalled(Stall::ForeignVolumes {
+        from,
+        voter: voter.cloned(),
+        clone_code,
+        move_code,
+    }))
+}

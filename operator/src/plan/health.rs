@@ -1,0 +1,83 @@
+//! What the servers say about their own health and that of each other: readiness and alarms.
+
+use agent_types::alarm::{Alarm, AlarmKind};
+
+use super::{ClusterState, Slot};
+
+/// Parts of the reasons for which a server is not ready during an ordinary change, while writes go on.
+const TRANSIENT: [&str; 4] = [
+    "leaving",
+    "not a voter",
+    "no leader is known",
+    "not applied yet",
+];
+
+/// An alarm that a server has raised.
+#[derive(Debug, Clone, Copy)]
+pub struct RaisedAlarm<'a> {
+    /// The server that raised it.
+    pub by: &'a Slot,
+    /// Its kind.
+    pub kind: AlarmKind,
+    /// Name of the node that it is about.
+    pub node: &'a str,
+    /// What was found, and what to do.
+    pub text: &'a str,
+}
+
+impl<'a> ClusterState<'a> {
+    /// Why a server that responds could not take part in a write, by its own word or the leader's.
+    pub fn unfit(&self, slot: &Slot) -> Option<&'a str> {
+        let answers = self.server(slot).answers.as_ref()?;
+        let own = Some(answers.not_ready.as_str()).filter(|why| !why.is_empty());
+        own.or_else(|| self.unhealthy(slot))
+    }
+
+    /// As [`Self::unfit`], but not for what happens in every planned restart.
+    pub fn impaired(&self, slot: &Slot) -> Option<&'a str> {
+        let lasts = |why: &&str| !TRANSIENT.iter().any(|part| why.contains(part));
+        let own = self.unfit(slot).filter(lasts);
+        own.or_else(|| self.unhealthy(slot))
+    }
+
+    fn unhealthy(&self, slot: &Slot) -> Option<&'static str> {
+        let mut names = self.leader?.answers.unhealthy.iter();
+        let listed = names.any(|name| name.eq_ignore_ascii_case(&slot.name));
+        listed.then_some("the leader's autopilot reports it as unhealthy")
+    }
+
+    /// The alarms of all servers that respond, without kinds of a later release.
+    pub fn alarms(&self) -> impl Iterator<Item = RaisedAlarm<'a>> {
+        self.slots().iter().flat_map(|by| {
+            let answers = self.server(by).answers.iter();
+            let alarms = answers.flat_map(|answers| &answers.alarms);
+            alarms.filter_map(move |(key, text)| {
+                let (kind, node) = Alarm::parse_info_key(key)?;
+                Some(RaisedAlarm {
+                    by,
+                    kind,
+                    node,
+                    text,
+                })
+            })
+        })
+    }
+
+    /// The alarm because of which this server's data should be replaced by that of the others.
+    ///
+    /// Of two histories, the leader's goes on. A server that follows it is not concerned, even if it
+    /// is named: a copy that runs elsewhere has the same name.
+    pub fn damage(&self, slot: &Slot) -> Option<AlarmKind> {
+        let leader = self.leader?;
+        let is_apart = leader.slot != slot && !self.caught_up(slot);
+        let concerns = |alarm: &RaisedAlarm<'_>| {
+            let is_named = alarm.node.eq_ignore_ascii_case(&slot.name);
+            match alarm.kind {
+                AlarmKind::DivergedHistory => is_apart && (is_named || alarm.by == slot),
+                AlarmKind::StateMismatch => is_named,
+                AlarmKind::DuplicateIdentity | AlarmKind::ForeignCluster => false,
+            }
+        };
+        self.alarms().filter(concerns).map(|alarm| alarm.kind).min()
+    }
+}

@@ -1,0 +1,62 @@
+//! A copy of a cluster's directory beside the running original, and its clone.
+
+use std::fs;
+
+use tests::run;
+
+use super::local::{LocalCluster, path};
+use crate::clone::copy;
+
+#[test]
+fn a_copy_is_refused_and_its_clone_runs_beside_the_original() {
+    let spec = "{servers: 3, clients: 1}";
+    let (original, second) = (LocalCluster::new(spec), LocalCluster::new(spec));
+    let put = |cluster: &LocalCluster, value: &str| {
+        let reply = cluster.server(0).put("/v1/kv/key", value);
+        assert_eq!(reply.expect("an answer").status, 200);
+    };
+    let get = |cluster: &LocalCluster| {
+        let reply = cluster.server(1).get("/v1/kv/key?raw&consistent");
+        reply.expect("an answer").text()
+    };
+    original.operator("up", &["--detach"]).success();
+    put(&original, "original");
+    let agents = original.agents();
+    copy(&original.dir(), &second.dir());
+
+    let said = second.operator("up", &["--detach"]).failure();
+    assert!(said.contains("is a copy of cluster"), "{said}");
+    assert!(said.contains(&format!("clone {}/*/", path(&second.dir()))));
+    assert!(second.agents().is_empty());
+    let said = second.operator("down", &[]).success();
+    assert!(said.contains("is not running"), "{said}");
+
+    let entries = fs::read_dir(second.dir()).expect("a directory").flatten();
+    let directories = entries
+        .map(|entry| entry.path())
+        .filter(|path| path.is_dir());
+    let arguments: Vec<_> = ["clone".into()].into_iter().chain(directories).collect();
+    run("agent", &arguments).success();
+    second.operator("up", &["--detach"]).success();
+    assert_eq!(get(&second), "original");
+    put(&second, "clone");
+    let id = |cluster: &LocalCluster| cluster.wait_until_steady(3)["clusterID"].clone();
+    assert_ne!(id(&second), id(&original));
+    second.operator("destroy", &["--yes"]).success();
+    assert_eq!(get(&original), "original");
+    assert_eq!(original.agents(), agents, "no process was touched");
+}
+
+#[test]
+fn a_moved_directory_is_the_same_cluster() {
+    let (old, new) = (
+        LocalCluster::new("{servers: 1}"),
+        LocalCluster::new("{servers: 1}"),
+    );
+    old.operator("up", &["--detach"]).success();
+    let id = old.status()["status"]["clusterID"].clone();
+    old.operator("down", &[]).success();
+    fs::rename(old.dir(), new.dir()).expect("one file system");
+    new.operator("up", &["--detach"]).success();
+    assert_eq!(new.status()["status"]["clusterID"], id);
+}
