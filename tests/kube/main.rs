@@ -13,6 +13,7 @@ mod limits;
 mod operator;
 mod options;
 mod plugin;
+mod restore_drill;
 mod rolling;
 #[path = "../s3.rs"]
 mod s3;

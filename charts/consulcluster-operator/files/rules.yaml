@@ -45,6 +45,31 @@ groups:
         annotations:
           summary: 'A server of another cluster is in the gossip pool of {{ $labels.namespace }}/{{ $labels.cluster }}'
           description: It is not added to the voters. Either a second server was started with -bootstrap, or two clusters share a gossip pool.
+      - alert: ConsulDivergedHistory
+        expr: max by (namespace, cluster) (consul_alarms_diverged_history) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'Servers of {{ $labels.namespace }}/{{ $labels.cluster }} have committed different entries'
+          description: They refuse each other. The condition Consistent names the server and what to do.
+      - alert: ConsulStateMismatch
+        expr: max by (namespace, cluster) (consul_alarms_state_mismatch) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'The state of a server of {{ $labels.namespace }}/{{ $labels.cluster }} differs from that of the others'
+          description: It may answer with wrong data. The condition Consistent names the server and what to do.
+      - alert: ConsulDuplicateIdentity
+        expr: max by (namespace, cluster) (consul_alarms_duplicate_identity) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A copy of an agent of {{ $labels.namespace }}/{{ $labels.cluster }} was refused'
+          description: Somebody started a copied data directory. Stop it, or make it a clone. The block alarms of `agent info` has its address.
+      - alert: ConsulForeignCluster
+        expr: max by (namespace, cluster) (consul_alarms_foreign_cluster) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'An agent of another cluster keeps contacting {{ $labels.namespace }}/{{ $labels.cluster }}'
+          description: It is refused. Correct its retry_join. The block alarms of `agent info` has its address.
       - alert: ConsulNoFaultTolerance
         expr: consul_autopilot_failure_tolerance == 0 and on (namespace, cluster) operator_cluster_servers > 1
         for: 10m

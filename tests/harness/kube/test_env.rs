@@ -69,7 +69,7 @@ pub struct TestEnv {
     pub kube: Arc<Kube>,
     /// Name of the namespace.
     pub namespace: String,
-    _guard: Guard,
+    _guard: Option<Guard>,
 }
 
 impl TestEnv {
@@ -88,6 +88,16 @@ impl TestEnv {
         } else {
             Guard::Shared(EXCLUSIVE_USE.read().unwrap_or_else(|e| e.into_inner()))
         };
+        Self::create(name, options, Some(guard))
+    }
+
+    /// Another namespace with an operator of its own, for the same test.
+    pub fn beside(&self, name: &str) -> Self {
+        // A second guard could wait for an exclusive test, which waits for the first.
+        Self::create(name, &Options::default(), None)
+    }
+
+    fn create(name: &str, options: &Options, guard: Option<Guard>) -> Self {
         let kube = Arc::new(Kube::connect());
         LazyLock::force(&CRDS_INSTALLED);
         for plural in CRDS {

@@ -1,0 +1,150 @@
+//! A restore drill: the volumes of a running cluster are copied into other namespaces.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tests::{Kube, KubeLoad, Resource, TestEnv, wait_for};
+
+/// The volume of a claim: its node, and its directory there.
+fn volume(env: &TestEnv, claim: &str) -> (String, String) {
+    wait_for(&format!("{claim} has a volume"), || -> Result<_, String> {
+        let claim = env.kube.get(&Resource::CLAIMS.one(&env.namespace, claim));
+        let claim = claim.map_err(|e| e.to_string())?;
+        let name = claim["spec"]["volumeName"].as_str().ok_or("not bound")?;
+        let volume = env.kube.get(&format!("/api/v1/persistentvolumes/{name}"));
+        let spec = volume.map_err(|e| e.to_string())?["spec"].clone();
+        let path = spec["local"]["path"].as_str();
+        let path = path.or(spec["hostPath"]["path"].as_str());
+        let node = &claim["metadata"]["annotations"][SELECTED_NODE];
+        let text = |value: Option<&str>| value.expect("a local volume").to_owned();
+        Ok((text(node.as_str()), text(path)))
+    })
+}
+
+/// Annotation of a claim that makes the provisioner create its volume on that node.
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+
+/// An object as a backup tool creates it in another namespace.
+fn restored(from: &TestEnv, kind: Resource, name: &str) -> Value {
+    let mut object = from.kube.get(&kind.one(&from.namespace, name)).expect(name);
+    let mut notes = object["metadata"]["annotations"].clone();
+    if let Some(notes) = notes.as_object_mut() {
+        notes.retain(|key, _| key.starts_with("consulcluster.dev/"));
+    }
+    let labels = object["metadata"]["labels"].clone();
+    object["metadata"] = json!({"name": name, "labels": labels, "annotations": notes});
+    object.as_object_mut().expect("an object").remove("status");
+    object
+}
+
+/// Creates a claim, and copies the files of the original's claim with that name into its volume.
+fn restore_volume(from: &TestEnv, to: &TestEnv, mut claim: Value) {
+    let name = claim["metadata"]["name"]
+        .as_str()
+        .expect("a name")
+        .to_owned();
+    let (node, source) = volume(from, &name);
+    claim["metadata"]["annotations"][SELECTED_NODE] = json!(node);
+    let spec = claim["spec"].as_object_mut().expect("a spec");
+    spec.remove("volumeName");
+    let claims = Resource::CLAIMS.list(&to.namespace);
+    to.kube.create(&claims, &claim).expect("a claim");
+    let copy = ["cp", "-a", &format!("{source}/."), &volume(to, &name).1].map(str::to_owned);
+    // The nodes of kind are containers.
+    let on_node = ["docker", "exec", &node].map(str::to_owned);
+    let words = match std::path::Path::new(&source).exists() {
+        true => copy.to_vec(),
+        false => [on_node.as_slice(), &copy].concat(),
+    };
+    let copied = Command::new(&words[0]).args(&words[1..]).status();
+    assert!(copied.expect("it starts").success());
+}
+
+fn request(env: &TestEnv, method: &str, body: &str) -> String {
+    let path = Kube::agent_path(&env.namespace, "c-server-0", "/v1/kv/key?raw&consistent");
+    let reply = env.kube.raw(method, &path, body.as_bytes());
+    let reply = reply.expect("an answer");
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    reply.text()
+}
+
+/// Creates the resource, confirms the clone that its status offers, and returns the cluster ID.
+fn confirm_clone(original: &TestEnv, drill: &TestEnv, mut spec: Value) -> Value {
+    drill.apply("c", spec.clone());
+    let code = wait_for("a clone is offered", || drill.recovery_token("c"));
+    let stalled = drill.condition("c", "Stalled", "True").expect("stalled");
+    assert_eq!(stalled["reason"], "ForeignVolumes");
+    let owner = format!("data of ConsulCluster {}/c,", original.namespace);
+    assert!(stalled["message"].to_string().contains(&owner), "{stalled}");
+    spec["recovery"] = json!({"token": code});
+    drill.apply("c", spec);
+    let id = drill.wait_ready("c")["status"]["clusterID"].clone();
+    assert_eq!(request(drill, "GET", ""), "original");
+    request(drill, "PUT", "clone");
+    id
+}
+
+#[test]
+fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
+    let original = TestEnv::new("original");
+    original.apply("c", json!({"servers": 3}));
+    let (whole, bare) = (original.beside("drill"), original.beside("bare"));
+    let id = original.wait_ready("c")["status"]["clusterID"].clone();
+    request(&original, "PUT", "original");
+    let pods = original.server_uids("c");
+
+    // As Velero does: with the StatefulSet, whose pods start before the operator knows of them.
+    let claim = |number: usize| {
+        let name = format!("data-c-server-{number}");
+        restored(&original, Resource::CLAIMS, &name)
+    };
+    (0..3).for_each(|number| restore_volume(&original, &whole, claim(number)));
+    // As from a volume snapshot: nothing but the files says whose they are.
+    let mut plain = claim(0);
+    plain["metadata"] = json!({"name": "data-c-server-0"});
+    restore_volume(&original, &bare, plain);
+    let load = KubeLoad::start(&original.kube, &original.namespace, "c", 3);
+    for (kind, name) in [
+        (Resource::SERVICE_ACCOUNTS, "c"),
+        (Resource::CONFIG_MAPS, "c-config"),
+        (Resource::STATEFUL_SETS, "c-server"),
+    ] {
+        let object = restored(&original, kind, name);
+        let list = kind.list(&whole.namespace);
+        whole.kube.create(&list, &object).expect(name);
+    }
+    let refusal = format!("not of {}/c", whole.namespace);
+    wait_for("all three agents refuse their data", || {
+        let mut pods = whole.servers("c");
+        pods.retain(|pod| pod["status"].to_string().contains(&refusal));
+        (pods.len() == 3).then_some(()).ok_or(pods.len())
+    });
+
+    let first = confirm_clone(&original, &whole, json!({"servers": 3}));
+    let second = confirm_clone(&original, &bare, json!({"servers": 1}));
+    assert!(first != id && second != id && first != second);
+
+    assert_eq!(request(&original, "GET", ""), "original");
+    assert_eq!(original.wait_ready("c")["status"]["clusterID"], id);
+    assert_eq!(original.server_uids("c"), pods);
+    let addresses = |list: &Value, pointer: &str| {
+        let all = list.as_array().expect("a list").iter();
+        let mut all: Vec<_> = all
+            .map(|one| one.pointer(pointer).map(Value::to_string))
+            .collect();
+        all.sort();
+        all
+    };
+    for env in [&original, &whole] {
+        let members = env
+            .kube
+            .agent(&env.namespace, "c-server-0", "/v1/agent/members");
+        assert_eq!(
+            addresses(&members.expect("an answer"), "/Addr"),
+            addresses(&json!(env.servers("c")), "/status/podIP"),
+            "each cluster knows its own pods, and no others"
+        );
+    }
+    load.wait_for_progress(5);
+    load.check(&original.kube, "c-server-1");
+}
