@@ -99,6 +99,7 @@ fn directories_in_use_or_of_two_clusters_are_refused_and_stay_as_they_are() {
     let mut cluster = Cluster::new();
     for name in ["A", "B"] {
         cluster[name].start(&["-server", "-bootstrap"]);
+        cluster[name].wait_for_leader();
         cluster[name].put("/v1/kv/key", name);
     }
     let before = ids(&cluster["A"]);
@@ -151,6 +152,7 @@ fn a_server_pod_refuses_the_data_of_another_namespace_until_it_is_cloned() {
         server.start(&["-server", flag]);
     };
     start_in(server, "prod", "-bootstrap");
+    server.wait_for_leader();
     server.put("/v1/kv/key", "kept");
     server.kill();
     let id = "00000000-0000-4000-8000-000000000007";

@@ -353,7 +353,7 @@ pub struct GossipMember {
     /// Whether it has the tag `bootstrap`.
     #[serde(default)]
     pub bootstrap: bool,
-    /// Value of its tag `cluster`.
+    /// ID of the cluster that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Uuid>,
 }

@@ -1,8 +1,8 @@
-//! A copy of a cluster's directory beside the running original, and its clone.
+//! A copy of a cluster's directory beside the running original, its clone, and clients of a former cluster.
 
 use std::fs;
 
-use tests::run;
+use tests::{eventually, run};
 
 use super::local::{LocalCluster, path};
 use crate::clone::copy;
@@ -59,4 +59,20 @@ fn a_moved_directory_is_the_same_cluster() {
     fs::rename(old.dir(), new.dir()).expect("one file system");
     new.operator("up", &["--detach"]).success();
     assert_eq!(new.status()["status"]["clusterID"], id);
+}
+
+#[test]
+fn running_clients_follow_when_the_servers_are_replaced_by_a_new_cluster() {
+    let cluster = LocalCluster::new("{servers: 1, clients: 1}");
+    cluster.operator("up", &["--detach"]).success();
+    cluster.kill("demo-server-0");
+    eventually("the server has ended", || match cluster.agents().len() {
+        1 => Ok(()),
+        agents => Err(agents),
+    });
+    fs::remove_dir_all(cluster.dir().join("demo-server-0")).expect("its data");
+    fs::remove_file(cluster.dir().join("state.json")).expect("the record");
+    let said = cluster.operator("up", &["--detach"]).success();
+    assert!(said.contains("client demo-client-0 leaves"), "{said}");
+    assert_eq!(cluster.status()["status"]["clients"], 1);
 }

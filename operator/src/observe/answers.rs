@@ -44,7 +44,12 @@ struct Member {
 
 impl Member {
     fn cluster(&self) -> Option<Uuid> {
-        self.tags.get("cluster")?.parse().ok()
+        // A new server has `member_of`, too, but counts only once it has data of the cluster.
+        let tag = match self.server() {
+            true => "cluster",
+            false => "member_of",
+        };
+        self.tags.get(tag)?.parse().ok()
     }
 
     fn server(&self) -> bool {
@@ -278,6 +283,18 @@ mod tests {
         let mut own = own();
         own["Member"]["Tags"] = json!({"role": "node"});
         assert_eq!(answers(&own, &json!([]), None).unwrap().raft, None);
+    }
+
+    #[test]
+    fn alarms_and_the_cluster_of_a_client_are_read() {
+        let (mut own, id) = (own(), Uuid::from_u128(7));
+        own["Member"]["Tags"] = json!({"role": "node", "member_of": id});
+        own["Stats"]["alarms"] = json!({"foreign_cluster.b": "Text."});
+        let read = answers(&own, &json!([]), None).unwrap();
+        assert_eq!(read.cluster, Some(id));
+        assert_eq!(read.alarms["foreign_cluster.b"], "Text.");
+        own["Member"]["Tags"]["role"] = json!("consul");
+        assert_eq!(answers(&own, &json!([]), None).unwrap().cluster, None);
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Step 7: clients, after the manual bootstrap.
 
-use agent_types::alarm::{Alarm, AlarmKind};
 use uuid::Uuid;
 
 use super::cluster_state::{ClusterState, startable};
@@ -55,18 +54,15 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
     })
 }
 
-/// Whether a client knows no server of this cluster, and has met another one.
+/// Whether a client belongs to another cluster. Those of release 0.2.0 do not say so themselves, and
+/// count as that if all servers that they know do.
 fn is_of_other_cluster(answers: &Answers, cluster: Option<Uuid>) -> bool {
     let servers = answers.members.iter().filter(|member| member.server);
-    let known: Vec<_> = servers.filter_map(|member| member.cluster).collect();
-    if known.iter().any(|id| Some(*id) == cluster) {
-        return false;
-    }
-    let keys = answers.alarms.keys();
-    let mut kinds = keys.filter_map(|key| Some(Alarm::parse_info_key(key)?.0));
-    !known.is_empty()
-        || answers.cluster.is_some_and(|id| Some(id) != cluster)
-        || kinds.any(|kind| kind == AlarmKind::ForeignCluster)
+    let known: Vec<_> = match answers.cluster {
+        Some(own) => vec![own],
+        None => servers.filter_map(|member| member.cluster).collect(),
+    };
+    !known.is_empty() && known.iter().all(|id| Some(*id) != cluster)
 }
 
 pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {

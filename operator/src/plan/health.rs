@@ -65,15 +65,17 @@ impl<'a> ClusterState<'a> {
 
     /// The alarm because of which this server's data should be replaced by that of the others.
     ///
-    /// Of two histories, the leader's goes on. A server that follows it is not concerned, even if it
-    /// is named: a copy that runs elsewhere has the same name.
+    /// Of two histories, the leader's goes on. A server that follows it is not concerned, although the
+    /// other side names it.
     pub fn damage(&self, slot: &Slot) -> Option<AlarmKind> {
         let leader = self.leader?;
         let is_apart = leader.slot != slot && !self.caught_up(slot);
         let concerns = |alarm: &RaisedAlarm<'_>| {
-            let is_named = alarm.node.eq_ignore_ascii_case(&slot.name);
+            let names = |slot: &Slot| alarm.node.eq_ignore_ascii_case(&slot.name);
+            let is_named = names(slot);
+            let is_other_side = alarm.by == slot && self.slots().iter().any(names);
             match alarm.kind {
-                AlarmKind::DivergedHistory => is_apart && (is_named || alarm.by == slot),
+                AlarmKind::DivergedHistory => is_apart && (is_named || is_other_side),
                 AlarmKind::StateMismatch => is_named,
                 AlarmKind::DuplicateIdentity | AlarmKind::ForeignCluster => false,
             }
