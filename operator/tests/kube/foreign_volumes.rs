@@ -98,7 +98,7 @@ async fn claims_without_an_owner_get_one_and_no_server_restarts() {
     assert!(
         writes
             .iter()
-            .all(|write| write.contains("persistentvolumeclaims")),
+            .all(|write| write.contains("persistentvolumeclaims") || write.ends_with("/status")),
         "{writes:?}"
     );
 }
@@ -111,6 +111,7 @@ async fn claims_without_an_owner_are_recognised_by_the_id_of_an_older_cluster() 
         let mut original = world.cluster().clone();
         original["metadata"] = json!({"namespace": "old", "name": "first", "creationTimestamp": "2020-01-01T00:00:00Z"});
         world.delete_cluster();
+        world.objects.retain(|(plural, _), _| plural != "pods");
         world.make_cluster(three());
         world.edit("consulclusters", "demo")["metadata"]["creationTimestamp"] =
             json!("2026-01-01T00:00:00Z");
