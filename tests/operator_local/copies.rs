@@ -71,7 +71,8 @@ fn running_clients_follow_when_the_servers_are_replaced_by_a_new_cluster() {
         agents => Err(agents),
     });
     fs::remove_dir_all(cluster.dir().join("demo-server-0")).expect("its data");
-    fs::remove_file(cluster.dir().join("state.json")).expect("the record");
+    let forgotten = format!(r#"{{"base": "{}"}}"#, cluster.block.ip(1));
+    fs::write(cluster.dir().join("state.json"), forgotten).expect("the record");
     let said = cluster.operator("up", &["--detach"]).success();
     assert!(said.contains("client demo-client-0 leaves"), "{said}");
     assert_eq!(cluster.status()["status"]["clients"], 1);
