@@ -255,7 +255,7 @@ fn what_is_impossible_shows_in_one_condition_and_leaves_the_cluster_ready() {
     // Nobody looked, for example because the operator is paused.
     let later = with(Some(&status), None);
     assert_eq!(later.conditions.last(), Some(condition));
-    assert_eq!(with(None, None).conditions.len(), 6);
+    assert_eq!(with(None, None).conditions.len(), 7);
     let shrunk = Problem::volumes_cannot_shrink("c", "2Gi", "1Gi");
     let mixed = with(None, Some(&[refuse("Service a"), shrunk]));
     assert_eq!(said(&mixed, "ObjectsApplied").1, "SeveralProblems");
