@@ -190,7 +190,7 @@ fn a_second_bootstrap_server_joins_the_cluster_again() {
 }
 
 #[test]
-fn servers_of_another_cluster_in_gossip_are_reported_and_not_added() {
+fn a_refused_server_of_another_cluster_is_reported_and_the_cluster_stays_ready() {
     let cluster = LocalCluster::new("{servers: 3}");
     let _up = cluster.up();
     cluster.wait_until_steady(3);
@@ -203,25 +203,14 @@ fn servers_of_another_cluster_in_gossip_are_reported_and_not_added() {
     foreign.wait_for_line("consul: cluster leadership acquired");
     foreign.wait_until_up();
     let path = format!("/v1/agent/join/{}", cluster.block.ip(1));
-    assert_eq!(
-        foreign.http().put(&path, "").expect("an answer").status,
-        200
-    );
+    let reply = foreign.http().put(&path, "").expect("an answer");
+    assert_eq!(reply.status, 500);
+    let alarm = "ForeignCluster stranger: ";
     let status = cluster.wait_for("the foreign server is reported", |status| {
-        status["foreign"][0]["name"] == "stranger"
+        status["conditions"].to_string().contains(alarm) && condition(status, "Ready") == "True"
     });
-    assert_eq!(
-        (
-            condition(&status, "SingleCluster"),
-            condition(&status, "Ready")
-        ),
-        ("False", "False"),
-        "{status}"
-    );
-    assert_eq!(condition(&status, "Available"), "True", "{status}");
+    assert_eq!(condition(&status, "Consistent"), "True", "{status}");
     assert_eq!(status["voters"], 3, "the foreign server was not added");
-    foreign.kill();
-    cluster.wait_for("the cluster is Ready again", |status| {
-        condition(status, "Ready") == "True"
-    });
+    let table = cluster.operator("status", &[]).success();
+    assert!(table.contains(&format!("alarm: {alarm}")), "{table}");
 }
