@@ -94,7 +94,7 @@ test: | times
 test-local:
 	$(TIMED) step "build programs" $(CARGO) build $(PROGRAMS)
 	$(TIMED) step "build tests" $(CARGO) test --workspace --locked --tests --no-run
-	CARGO=$(CARGO) $(TIMED) step "build release 0.1.0" tests/releases/build 0.1.0
+	CARGO=$(CARGO) $(TIMED) step "build release 0.2.0" tests/releases/build 0.2.0
 	tests/simulation/bugs/run check
 	$(CARGO) test --workspace --locked --tests $(RUNNER)
 

@@ -13,14 +13,17 @@ use tests::{
     released_agent,
 };
 
-const RELEASE: &str = "0.1.0";
+const RELEASE: &str = "0.2.0";
 
 /// So little of the log is kept that a server which was stopped gets a snapshot from a leader of the other version.
 const SHORT_LOG: &str = r#"{"raft_snapshot_threshold": 200, "raft_trailing_logs": 10}"#;
 
-/// A service with a field that the release does not know.
+/// A service with fields that are stored apart from its row.
 const WITH_PORTS: &str = r#"{"Node": "host", "Address": "10.0.0.1", "Service": {"Service": "api", "Ports": [
     {"Name": "http", "Port": 8080, "Default": true}, {"Name": "metrics", "Port": 9090}]}}"#;
+
+/// The servers, a client of the release (D) and a client of this version (E).
+const AGENTS: [&str; 5] = ["A", "B", "C", "D", "E"];
 
 const WRITERS: usize = 6;
 
@@ -141,6 +144,20 @@ fn replace_servers(cluster: &mut Cluster, program: &Path) {
                 false => Err(reply.text()),
             }
         });
+        assert_no_alarms(cluster);
+    }
+}
+
+/// Agents of different releases must not take each other for copies, forks or another cluster.
+#[track_caller]
+fn assert_no_alarms(cluster: &Cluster) {
+    for name in AGENTS {
+        let own = cluster[name].json("/v1/agent/self");
+        let alarms = own["Stats"]["alarms"].as_object();
+        assert!(
+            alarms.is_none_or(|alarms| alarms.is_empty()),
+            "{name}: {alarms:?}"
+        );
     }
 }
 
@@ -162,15 +179,12 @@ fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
     }
     cluster.form();
     let a = cluster.address("A");
-    cluster["D"].start(&["-retry-join", &a]);
+    for name in ["D", "E"] {
+        cluster[name].start(&["-retry-join", &a]);
+        cluster[name].wait_until_up();
+        cluster[name].wait_for_leader();
+    }
     let client = &cluster["D"];
-    client.wait_until_up();
-    eventually("the client reaches the servers", || {
-        match client.leader()?.as_str() {
-            "" => Err("no leader".to_owned()),
-            _ => Ok(()),
-        }
-    });
     let registered = client.http().put(
         "/v1/agent/service/register",
         r#"{"Name": "web", "Port": 80}"#,
@@ -191,22 +205,20 @@ fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
     let released = format!("agent {RELEASE}");
     for (program, round) in [(&new, "up"), (&old, "down"), (&new, "up again")] {
         cluster["D"].put("/v1/kv/round", "begins");
-        let change = wait_for_change(&cluster["D"], "round");
+        let changes = ["D", "E"].map(|name| wait_for_change(&cluster[name], "round"));
         replace_servers(&mut cluster, program);
         for name in SERVERS {
             assert_eq!(version(&cluster[name]) == released, program == &old);
         }
         cluster["A"].put("/v1/kv/round", round);
-        assert_eq!(result(change), round);
+        assert_eq!(changes.map(result), [round, round]);
         if round == "up" {
             cluster["A"].put("/v1/catalog/register", WITH_PORTS);
         }
-        for name in ["A", "B", "C", "D"] {
+        for name in AGENTS {
             let api = cluster[name].json("/v1/catalog/service/api");
             assert_eq!(api[0]["ServicePort"], 8080, "{name}, {round}");
-            let knows_ports = program == &new && name != "D";
-            let shows_both = api[0]["ServicePorts"][1]["Port"] == 9090;
-            assert_eq!(shows_both, knows_ports, "{name}, {round}");
+            assert_eq!(api[0]["ServicePorts"][1]["Port"], 9090, "{name}, {round}");
             let lock = cluster[name].json("/v1/kv/lock");
             assert_eq!(lock[0]["Session"], session, "{name}, {round}");
             let web = cluster[name].json("/v1/health/service/web?passing");
@@ -222,4 +234,5 @@ fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
     for name in SERVERS {
         written.check(cluster[name].http(), "writes", "stale");
     }
+    assert_no_alarms(&cluster);
 }

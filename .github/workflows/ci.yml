@@ -15,6 +15,9 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The release before this one is built from its commit.
+          fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
           go-version: stable

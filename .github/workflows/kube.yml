@@ -19,6 +19,9 @@ jobs:
         nodes: [1, 3]
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The release before this one is built from its commit.
+          fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
           go-version: stable
