@@ -6,7 +6,37 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use tests::{Agent, Cluster, eventually};
+use serde_json::{Value, json};
+use tests::{Agent, Cluster, eventually, released_agent};
+
+/// Configuration of the server that makes the data, and of those that open it.
+const CONFIG: &str = r#"{"raft_snapshot_threshold": 100, "raft_trailing_logs": 20,
+    "acl": {"enabled": true, "tokens": {"initial_management": "root", "default": "root"}}}"#;
+
+/// The history of the servers, which a restore does not replace.
+const HISTORY: &str = "/v1/internal/ui/cluster#/History";
+
+/// Requests whose answers are recorded, each with the JSON pointer of the part that does not change with time.
+const RECORDED: [&str; 18] = [
+    "/v1/catalog/node/in-snapshot",
+    "/v1/catalog/node/in-log",
+    "/v1/health/node/in-snapshot",
+    "/v1/health/node/in-log",
+    "/v1/config/service-defaults",
+    "/v1/config/service-intentions",
+    "/v1/config/rate-limit",
+    "/v1/query",
+    "/v1/acl/policy/name/in-snapshot",
+    "/v1/acl/policy/name/in-log",
+    "/v1/acl/roles",
+    "/v1/acl/tokens",
+    "/v1/acl/auth-method/in-snapshot",
+    "/v1/acl/auth-method/in-log",
+    "/v1/acl/binding-rules",
+    "/v1/connect/ca/roots#/ActiveRootID",
+    "/v1/connect/ca/configuration#/Config",
+    HISTORY,
+];
 
 /// The expected contents of a data folder.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -41,6 +71,68 @@ fn releases() -> Vec<PathBuf> {
 fn expected(release: &Path) -> Contents {
     let text = fs::read(release.join("contents.json")).expect("a file with its contents");
     serde_json::from_slice(&text).expect("a file with its contents")
+}
+
+/// What the release answered, by request. Release 0.1.0 has no such record.
+fn recorded_answers(release: &Path) -> BTreeMap<String, Value> {
+    let path = release.join("answers.json");
+    if !path.exists() {
+        return BTreeMap::new();
+    }
+    serde_json::from_slice(&fs::read(path).expect("a readable file")).expect("JSON")
+}
+
+/// The answer to one of [`RECORDED`].
+fn answer(agent: &Agent, request: &str) -> Value {
+    let (path, pointer) = request.split_once('#').unwrap_or((request, ""));
+    let whole = agent.json(path);
+    whole.pointer(pointer).cloned().unwrap_or_default()
+}
+
+/// Whether `found` has all of `recorded`. Later versions may add fields and rows.
+fn includes(found: &Value, recorded: &Value) -> bool {
+    match (found, recorded) {
+        (Value::Object(_), Value::Object(fields)) => {
+            fields.iter().all(|(name, of)| includes(&found[name], of))
+        }
+        (Value::Array(found), Value::Array(rows)) => rows
+            .iter()
+            .all(|row| found.iter().any(|other| includes(other, row))),
+        _ => found == recorded,
+    }
+}
+
+/// Removes the log indexes of all rows, which a restore replaces with its own.
+fn remove_indexes(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|name, _| name != "CreateIndex" && name != "ModifyIndex");
+            fields.values_mut().for_each(remove_indexes);
+        }
+        Value::Array(rows) => rows.iter_mut().for_each(remove_indexes),
+        _ => {}
+    }
+}
+
+#[track_caller]
+fn assert_answers(agent: &Agent, answers: &BTreeMap<String, Value>) {
+    for (request, recorded) in answers {
+        let found = answer(agent, request);
+        assert!(
+            includes(&found, recorded),
+            "{request}: {found:#}\nlacks a part of {recorded:#}"
+        );
+    }
+}
+
+/// Agents that are not started yet. A has the configuration of the release's server, if that needs one.
+fn cluster_for(release: &Path) -> Cluster {
+    let mut cluster = Cluster::new();
+    let config = release.join("config.json");
+    if config.exists() {
+        cluster["A"].set_common_flags(&["-config-file", &config.display().to_string()]);
+    }
+    cluster
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -98,11 +190,12 @@ fn data_dirs_of_every_release_open_with_all_data() {
     for release in releases() {
         println!("{}", release.display());
         let expected = expected(&release);
-        let mut cluster = Cluster::new();
+        let mut cluster = cluster_for(&release);
         copy(&release.join("data"), &cluster["A"].data);
         cluster["A"].start(&["-server"]);
         cluster["A"].wait_for_line("consul: cluster leadership acquired");
         assert_eq!(contents(&cluster["A"]), expected);
+        assert_answers(&cluster["A"], &recorded_answers(&release));
         // The server accepts writes, and keeps them after a restart.
         cluster["A"].put("/v1/kv/new", "x");
         cluster["A"].kill();
@@ -116,9 +209,9 @@ fn data_dirs_of_every_release_open_with_all_data() {
 fn snapshots_of_every_release_are_restored_with_all_data() {
     for release in releases() {
         println!("{}", release.display());
-        let mut cluster = Cluster::new();
+        let mut cluster = cluster_for(&release);
         cluster["A"].start(&["-server", "-bootstrap"]);
-        cluster["A"].wait_for_line("consul: cluster leadership acquired");
+        wait_until_set_up(&cluster["A"]);
         let own = cluster["A"]
             .info("consul", "cluster_id")
             .expect("an answer");
@@ -130,27 +223,93 @@ fn snapshots_of_every_release_are_restored_with_all_data() {
             ..expected(&release)
         };
         assert_eq!(contents(&cluster["A"]), expected);
+        let mut answers = recorded_answers(&release);
+        answers.remove(HISTORY);
+        answers.values_mut().for_each(remove_indexes);
+        assert_answers(&cluster["A"], &answers);
     }
 }
 
-/// Makes the data folder and the snapshot of the release that `DATA_DIR_OF` names.
+/// Waits until the leader has created its token and its CA.
+fn wait_until_set_up(agent: &Agent) {
+    agent.wait_for_line("consul: cluster leadership acquired");
+    eventually("the leader has a CA", || {
+        let reply = agent.get("/v1/connect/ca/roots");
+        match reply.text().contains("RootCert") {
+            true => Ok(()),
+            false => Err(reply.text()),
+        }
+    });
+}
+
+/// Writes rows with this name into the tables of the catalog, the service mesh and the ACLs, and rotates the CA.
+fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
+    let write = |method: &str, path: &str, body: Value| {
+        let reply = agent
+            .http()
+            .request(method, path, body.to_string().as_bytes());
+        let reply = reply.expect("an answer");
+        assert_eq!(reply.status, 200, "{path}: {}", reply.text());
+    };
+    let put = |path: &str, body: Value| write("PUT", path, body);
+    put(
+        "/v1/catalog/register",
+        json!({"Node": name, "Address": "10.0.0.2",
+            "Service": {"Service": name, "Locality": {"Region": "r", "Zone": "z"},
+                "Ports": [{"Name": "http", "Port": 8080, "Default": true}, {"Name": "metrics", "Port": 9090}]},
+            "Check": {"CheckID": "alive", "Type": "session", "Definition": {"SessionName": "holder"}}}),
+    );
+    put(
+        "/v1/catalog/register",
+        json!({"Node": name, "Address": "10.0.0.2",
+            "Service": {"Service": format!("{name}-proxy"), "Kind": "connect-proxy", "Port": 21000,
+                "Proxy": {"DestinationServiceName": name}}}),
+    );
+    for entry in [
+        json!({"Kind": "service-defaults", "Name": name, "Protocol": "http"}),
+        json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": "web", "Action": "allow"}]}),
+        json!({"Kind": "rate-limit", "Name": "global", "Config": {"ReadRate": 100_000, "WriteRate": 100_000}}),
+    ] {
+        put("/v1/config", entry);
+    }
+    let query = json!({"Name": name, "Service": {"Service": name}});
+    write("POST", "/v1/query", query);
+    let rules = r#"key_prefix "" { policy = "read" }"#;
+    put("/v1/acl/policy", json!({"Name": name, "Rules": rules}));
+    let same_name = json!([{"Name": name}]);
+    put("/v1/acl/role", json!({"Name": name, "Policies": same_name}));
+    put("/v1/acl/token", json!({"Name": name, "Roles": same_name}));
+    put(
+        "/v1/acl/auth-method",
+        json!({"Name": name, "Type": "jwt", "TokenNameFormat": "by ${auth_method_name}",
+            "Config": {"JWKSURL": "https://127.0.0.1:1/keys"}}),
+    );
+    put(
+        "/v1/acl/binding-rule",
+        json!({"AuthMethod": name, "BindType": "role", "BindName": name}),
+    );
+    put(
+        "/v1/connect/ca/configuration",
+        json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": ca_key_bits}}),
+    );
+}
+
+/// Makes the data folder and the snapshot of the release that `DATA_DIR_OF` names, with that release's agent.
 #[test]
 #[ignore = "changes the source tree: for releases"]
 fn make_the_data_dir_of_a_release() {
     let release = std::env::var("DATA_DIR_OF").expect("DATA_DIR_OF names the release");
-    let folder = data_dirs().join(release);
+    let folder = data_dirs().join(&release);
     assert!(!folder.exists(), "a release's data dir is never changed");
-    let mut cluster = Cluster::new();
-    let config = cluster.path("config.json");
-    fs::write(
-        &config,
-        r#"{"raft_snapshot_threshold": 100, "raft_trailing_logs": 20}"#,
-    )
-    .expect("writable");
-    let config = config.display().to_string();
-    cluster["A"].start(&["-server", "-bootstrap", "-config-file", &config]);
-    cluster["A"].wait_for_line("consul: cluster leadership acquired");
+    let binary = released_agent(&release);
+    fs::create_dir_all(&folder).expect("a writable folder");
+    fs::write(folder.join("config.json"), format!("{CONFIG}\n")).expect("a writable folder");
+    let mut cluster = cluster_for(&folder);
+    cluster["A"].set_program(&binary);
+    cluster["A"].start(&["-server", "-bootstrap"]);
     let agent = &cluster["A"];
+    wait_until_set_up(agent);
+    write_rows(agent, "in-snapshot", 384);
     for number in 0..150 {
         agent.put(&format!("/v1/kv/k/{number}"), &format!("value {number}"));
     }
@@ -160,6 +319,7 @@ fn make_the_data_dir_of_a_release() {
             _ => Ok(()),
         }
     });
+    write_rows(agent, "in-log", 256);
     agent.http().delete("/v1/kv/k/3").expect("an answer");
     agent.put("/v1/kv/k/4?flags=7", "with flags");
     let service = r#"{"Node":"n1","Address":"10.0.0.1","Service":{"Service":"web","Port":80,"Tags":["t"]},"Check":{"Name":"c","Status":"passing"}}"#;
@@ -174,7 +334,9 @@ fn make_the_data_dir_of_a_release() {
     agent.put("/v1/operator/autopilot/configuration", r#"{"MinQuorum":3}"#);
     let contents = contents(agent);
     assert_eq!(contents.locks.len(), 1);
-    fs::create_dir_all(&folder).expect("a writable folder");
+    let answers = BTreeMap::from(RECORDED.map(|request| (request, answer(agent, request))));
+    let text = serde_json::to_string_pretty(&answers).expect("plain data");
+    fs::write(folder.join("answers.json"), text + "\n").expect("a writable folder");
     let file = folder.join("state.snap").display().to_string();
     agent.cli(&["snapshot", "save", &file]).success();
     cluster["A"].kill();
