@@ -15,8 +15,8 @@ mod content;
 /// An in-memory disk that knows which data is durable.
 ///
 /// Clones share the same disk. Tests inject faults with [`MemoryDisk::crash`], [`MemoryDisk::cut_power_after`],
-/// [`MemoryDisk::fail_next_sync`], [`MemoryDisk::set_capacity`], [`MemoryDisk::corrupt`] and
-/// [`MemoryDisk::set_sync_latency`]. Runs of zeros take no memory.
+/// [`MemoryDisk::fail_next_sync`], [`MemoryDisk::set_capacity`], [`MemoryDisk::corrupt`], [`MemoryDisk::copy`],
+/// [`MemoryDisk::set_out_of_descriptors`] and [`MemoryDisk::set_sync_latency`]. Runs of zeros take no memory.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     inner: Arc<Mutex<Inner>>,
@@ -46,6 +46,7 @@ struct Inner {
     fail_next_sync: Option<io::ErrorKind>,
     capacity: Option<u64>,
     sync_latency: Duration,
+    out_of_descriptors: bool,
 }
 
 #[derive(Default)]
@@ -127,6 +128,14 @@ impl Inner {
         node.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
+    /// Fails if no file or directory can be opened.
+    fn check_descriptors(&self) -> io::Result<()> {
+        match self.out_of_descriptors {
+            true => Err(io::Error::from_raw_os_error(EMFILE)),
+            false => Ok(()),
+        }
+    }
+
     /// Fails if the files cannot grow by `bytes`.
     fn check_space(&self, bytes: u64) -> io::Result<()> {
         match self.capacity {
@@ -152,6 +161,23 @@ impl Folder {
                 Node::Folder(folder) => lock(folder).bytes(),
             })
             .sum()
+    }
+
+    /// A durable copy of what programs see.
+    fn copy(&self) -> Self {
+        let copy = |node: &Node| match node {
+            Node::File(content) => Node::File(Arc::new(Mutex::new(lock(content).copy()))),
+            Node::Folder(folder) => Node::Folder(Arc::new(Mutex::new(lock(folder).copy()))),
+        };
+        let names = self.live.iter();
+        let live: BTreeMap<_, _> = names
+            .map(|(name, node)| (name.clone(), copy(node)))
+            .collect();
+        Self {
+            durable: live.clone(),
+            live,
+            pending: Vec::new(),
+        }
     }
 
     fn sync(&mut self) {
@@ -213,6 +239,24 @@ impl MemoryDisk {
         inner.power_fails_after = None;
         let root = inner.root.clone();
         lock(&root).crash(keep);
+    }
+
+    /// Another disk with everything that programs see on this one now, like a snapshot of a volume. All of it is durable,
+    /// and no fault is copied.
+    pub fn copy(&self) -> Self {
+        let root = lock(&self.lock().root).copy();
+        let inner = Inner {
+            root: Arc::new(Mutex::new(root)),
+            ..Inner::default()
+        };
+        Self {
+            inner: Arc::new(Mutex::new(inner)),
+        }
+    }
+
+    /// While set, every operation that needs a new file descriptor fails with `EMFILE`. Open files keep working.
+    pub fn set_out_of_descriptors(&self, exhausted: bool) {
+        self.lock().out_of_descriptors = exhausted;
     }
 
     /// Number of changing operations (writes, syncs, changes of names) so far.
@@ -301,7 +345,9 @@ impl Disk for MemoryDisk {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<OsString>> {
-        let folder = self.lock().folder(path)?;
+        let inner = self.lock();
+        inner.check_descriptors()?;
+        let folder = inner.folder(path)?;
         let names = lock(&folder).live.keys().cloned().collect();
         Ok(names)
     }
@@ -313,6 +359,7 @@ impl Disk for MemoryDisk {
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let inner = self.lock();
+        inner.check_descriptors()?;
         match inner.node(path)? {
             Node::File(content) => Ok(self.file(content, inner.generation)),
             Node::Folder(_) => Err(io::ErrorKind::IsADirectory.into()),
@@ -321,6 +368,7 @@ impl Disk for MemoryDisk {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let mut inner = self.lock();
+        inner.check_descriptors()?;
         let power = inner.begin()?;
         let (folder, name) = inner.parent(path)?;
         let existing = lock(&folder).live.get(name).cloned();
@@ -372,6 +420,7 @@ impl Disk for MemoryDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut inner = self.lock();
+        inner.check_descriptors()?;
         let power = inner.begin()?;
         let folder = inner.folder(path)?;
         if power == Power::On {
@@ -468,6 +517,9 @@ impl File for MemoryFile {
 
 /// Linux's error number for "Input/output error".
 const EIO: i32 = 5;
+
+/// Linux's error number for "Too many open files".
+const EMFILE: i32 = 24;
 
 fn no_power() -> io::Error {
     io::Error::other("simulated power loss")

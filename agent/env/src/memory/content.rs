@@ -28,6 +28,17 @@ impl Content {
         self.live_len
     }
 
+    /// A durable copy of what programs see.
+    pub(super) fn copy(&self) -> Self {
+        Self {
+            live: self.live.clone(),
+            live_len: self.live_len,
+            durable: self.live.clone(),
+            durable_len: self.live_len,
+            dirty: BTreeSet::new(),
+        }
+    }
+
     #[cfg(test)]
     pub(super) fn has_no_pages(&self) -> bool {
         self.live.is_empty() && self.durable.is_empty()

@@ -144,3 +144,36 @@ fn zeros_use_no_memory_and_corruption_flips_one_byte() {
     assert_eq!(content.iter().position(|byte| *byte != 0), Some(70_000));
     assert!(disk.corrupt(Path::new("/d/f"), 1 << 20).is_err());
 }
+
+#[test]
+fn a_copy_is_durable_and_independent() {
+    let (disk, path) = (disk_with("/d/f", b"synced"), Path::new("/d/f"));
+    let file = disk.open(path).unwrap();
+    file.write_all_at(b"cached", 0).unwrap();
+    let copy = disk.copy();
+    file.write_all_at(b"latest", 0).unwrap();
+    copy.crash(Keep::Nothing);
+    assert_eq!(copy.read(path).unwrap(), b"cached");
+    copy.remove_file(path).unwrap();
+    assert_eq!(disk.read(path).unwrap(), b"latest");
+}
+
+#[test]
+fn without_descriptors_only_open_files_work() {
+    let (disk, path) = (disk_with("/d/f", b"x"), Path::new("/d/f"));
+    let file = disk.open(path).unwrap();
+    disk.set_out_of_descriptors(true);
+    let failures = [
+        disk.open(path).err(),
+        disk.create(path).err(),
+        disk.read_dir(Path::new("/d")).err(),
+        disk.sync_dir(Path::new("/d")).err(),
+    ];
+    for failure in failures {
+        assert_eq!(failure.unwrap().raw_os_error(), Some(EMFILE));
+    }
+    file.write_all_at(b"y", 1).unwrap();
+    file.sync_data().unwrap();
+    disk.set_out_of_descriptors(false);
+    assert_eq!(disk.read(path).unwrap(), b"xy");
+}
