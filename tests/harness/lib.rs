@@ -32,7 +32,7 @@ pub use kube::{
 pub use load::{Load, WriteResults, write_until_accepted};
 pub use own_network::{in_own_network, ip};
 pub use process::{Line, Process, Signal};
-pub use raft_rules::{RaftRules, Violation};
+pub use raft_rules::{RaftRules, Source, Violation};
 pub use registers::{Op, PendingOp, Registers, checker_self_test};
 pub use small_disk::SmallDisk;
 pub use wait::{DEADLINE, Random, eventually, holds, seed};

@@ -3,11 +3,15 @@
 //! - A term has at most one leader.
 //! - A server belongs to one cluster forever.
 //! - Two logs that contain an entry with the same index and term are identical up to it (log matching).
-//! - Committed entries never change, on any server.
+//! - Committed entries never change, on any server, and only those are applied: no two servers apply different entries
+//!   at one index.
 //! - A new leader has all entries that were committed before its term (leader completeness).
 //! - Commit index and applied index never decrease while a process runs.
 //! - Entries that were on disk are still there after a restart.
 //! - Entries that a leader counts as committed are on the disks of a quorum.
+//!
+//! The rules hold within one history. Where a test cannot avoid a fork, each side has its own [`RaftRules`], and
+//! [`RaftRules::check_apart`] checks that no entry passes from one to the other.
 //!
 //! Each observation contains only the changes since the last one, because unchanged state cannot break a rule later.
 
@@ -19,13 +23,24 @@ use uuid::Uuid;
 /// The observed state of all servers.
 #[derive(Default)]
 pub struct RaftRules {
-    servers: BTreeMap<RaftId, Server>,
+    /// By Raft id and number of the disk.
+    servers: BTreeMap<(RaftId, u64), Server>,
     clusters: BTreeMap<Uuid, Cluster>,
     /// Commits that leaders claim, checked by [`RaftRules::check_quorums`] after all servers were observed.
     claims: Vec<CommitClaim>,
 }
 
-/// The observed state of one server, over all its processes.
+/// Where an observation comes from.
+#[derive(Debug, Clone, Copy)]
+pub struct Source {
+    /// Number of the disk. A disk that is copied or rolled back gets another one, because it keeps no promise that was
+    /// made after the copy was taken.
+    pub disk: u64,
+    /// Number of the process on that disk.
+    pub process: u64,
+}
+
+/// The observed state of one server on one disk, over all its processes.
 #[derive(Default)]
 struct Server {
     cluster: Option<Uuid>,
@@ -77,18 +92,19 @@ impl RaftRules {
         self.clusters.keys()
     }
 
-    /// Adds an observation of a server. `process` is the number of its process.
+    /// Adds an observation of a server.
     ///
     /// # Errors
     /// A description of the broken rule.
-    pub fn observe(&mut self, process: u64, observation: &Observation) -> Result<(), Violation> {
+    pub fn observe(&mut self, source: Source, observation: &Observation) -> Result<(), Violation> {
+        let Source { disk, process } = source;
         let Some(id) = observation.cluster else {
             return match observation.state.leads {
                 true => Err(format!("server {} leads without a cluster", observation.id)),
                 false => Ok(()),
             };
         };
-        let server = self.servers.entry(observation.id).or_default();
+        let server = self.servers.entry((observation.id, disk)).or_default();
         let own = *server.cluster.get_or_insert(id);
         if own != id {
             return Err(format!(
@@ -116,6 +132,40 @@ impl RaftRules {
         Ok(())
     }
 
+    /// Checks that a server has not received an entry of the `other` history. Call it before [`RaftRules::observe`].
+    ///
+    /// Both histories may have the entries that were on a disk when it was copied. A leader may also append an entry
+    /// that equals one of the other history, such as the empty one that starts its term.
+    ///
+    /// # Errors
+    /// A description of the entry.
+    pub fn check_apart(
+        &self,
+        other: &Self,
+        source: Source,
+        observation: &Observation,
+    ) -> Result<(), Violation> {
+        let (Some(id), Some(changes)) = (observation.cluster, &observation.log) else {
+            return Ok(());
+        };
+        if observation.state.leads || !self.servers.contains_key(&(observation.id, source.disk)) {
+            return Ok(());
+        }
+        let knows = |rules: &Self, entry: &EntryDigest| {
+            let cluster = rules.clusters.get(&id);
+            let known = cluster.and_then(|cluster| cluster.entries.get(&entry.position));
+            known.is_some_and(|(digest, _)| *digest == entry.digest)
+        };
+        let mut entries = changes.entries.iter();
+        match entries.find(|entry| !knows(self, entry) && knows(other, entry)) {
+            Some(entry) => Err(format!(
+                "two histories mix: server {} has received {:?} from the other one",
+                observation.id, entry.position
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Checks the commits that leaders claim. Call it after each server was observed.
     ///
     /// # Errors
@@ -123,9 +173,8 @@ impl RaftRules {
     pub fn check_quorums(&mut self) -> Result<(), Violation> {
         for claim in std::mem::take(&mut self.claims) {
             let has = |id: &RaftId| {
-                self.servers
-                    .get(id)
-                    .is_some_and(|s| s.log.has_on_disk(claim.entry))
+                let mut disks = self.servers.range((*id, 0)..=(*id, u64::MAX));
+                disks.any(|(_, server)| server.log.has_on_disk(claim.entry))
             };
             let majority = |voters: &BTreeSet<RaftId>| {
                 voters.iter().filter(|id| has(id)).count() > voters.len() / 2
@@ -161,6 +210,16 @@ impl Server {
         if applied > committed {
             return Err(format!(
                 "server {} has applied {applied}, but only {committed} is committed",
+                observation.id
+            ));
+        }
+        // A snapshot replaces entries, so it is compared by its last one.
+        if let Some(purged) = self.log.purged
+            && let Some(first) = cluster.committed.get(&purged.index)
+            && first.position != purged
+        {
+            return Err(format!(
+                "committed entry {first:?} is {purged:?} in the snapshot of server {}",
                 observation.id
             ));
         }

@@ -149,6 +149,8 @@ pub struct PendingOp {
 /// The history of all keys.
 #[derive(Default)]
 pub struct Registers {
+    /// Beginning of every key.
+    pub prefix: String,
     keys: BTreeMap<String, Register>,
     generations: BTreeMap<u64, u64>,
     values: u64,
@@ -163,7 +165,7 @@ impl Registers {
     pub fn pick(&mut self, choice: u64) -> String {
         let slot = choice % SLOTS;
         let generation = self.generations.entry(slot).or_default();
-        let name = |generation: u64| format!("r/{slot}/{generation}");
+        let name = |generation: u64| format!("{}r/{slot}/{generation}", self.prefix);
         if let Some(register) = self.keys.get(&name(*generation))
             && (register.called >= OPERATIONS_MAX || register.unknown >= UNKNOWN_MAX)
         {

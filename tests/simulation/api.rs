@@ -9,7 +9,7 @@ use agent::http::{self, Build, Parts, Process, Server};
 use agent::metrics::{self, Metrics};
 use agent::node::{Error, Node};
 use agent_client::{KvPair, KvPut};
-use agent_env::Env;
+use agent_env::{Env, Net};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use tokio::time::timeout;
@@ -17,6 +17,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Time limit for a request. After it the outcome is unknown.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Wait time of a blocking query: longer than any run, so that only a change ends it.
+const WAIT: Duration = Duration::from_secs(600);
 
 /// The functions of the agent's process that the API needs. A simulated host has none.
 struct NoProcess;
@@ -87,7 +90,7 @@ pub(crate) enum Change<'a> {
 }
 
 /// How a key is read.
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReadMode {
     Default,
     Consistent,
@@ -96,14 +99,33 @@ pub(crate) enum ReadMode {
     Stale,
 }
 
+impl ReadMode {
+    pub(crate) const ALL: [Self; 4] = [Self::Default, Self::Consistent, Self::List, Self::Stale];
+
+    fn params(self) -> &'static [(&'static str, Option<&'static str>)] {
+        match self {
+            Self::Default | Self::List => &[],
+            Self::Consistent => &[("consistent", None)],
+            Self::Stale => &[("stale", None)],
+        }
+    }
+}
+
+/// The answer to a blocking query.
+pub(crate) struct Watched {
+    /// Its `X-Consul-Index`.
+    pub(crate) index: u64,
+    pub(crate) entry: Option<KvPair>,
+}
+
 /// An API client on a simulated host.
 #[derive(Clone)]
 pub(crate) struct Client(agent_client::Client);
 
 impl Client {
     /// Creates a client for the agent with its API at `address`.
-    pub(crate) fn new(address: SocketAddr, env: &Env) -> Self {
-        let client = agent_client::Client::with_net(&address.to_string(), Arc::clone(&env.net));
+    pub(crate) fn new(address: SocketAddr, net: Arc<dyn Net>) -> Self {
+        let client = agent_client::Client::with_net(&address.to_string(), net);
         Self(client.expect("an address is one"))
     }
 
@@ -150,20 +172,42 @@ impl Client {
 
     /// Reads a key. The outer `None` means that there was no answer.
     pub(crate) async fn read(&self, key: &str, mode: ReadMode) -> Option<Option<KvPair>> {
-        let params: &[(&str, Option<&str>)] = match mode {
-            ReadMode::Default => &[],
-            ReadMode::Consistent => &[("consistent", None)],
-            ReadMode::Stale => &[("stale", None)],
-            ReadMode::List => {
-                let listed = timeout(REQUEST_TIMEOUT, self.0.kv_list(key, &[])).await;
-                let mut found = listed.ok()?.ok()?.into_iter();
-                return Some(found.find(|pair| pair.key == key));
-            }
-        };
-        timeout(REQUEST_TIMEOUT, self.0.kv_get(key, params))
+        if let ReadMode::List = mode {
+            let listed = timeout(REQUEST_TIMEOUT, self.0.kv_list(key, &[])).await;
+            let mut found = listed.ok()?.ok()?.into_iter();
+            return Some(found.find(|pair| pair.key == key));
+        }
+        timeout(REQUEST_TIMEOUT, self.0.kv_get(key, mode.params()))
             .await
             .ok()?
             .ok()
+    }
+
+    /// Lists the keys with this prefix. `None` if there was no answer.
+    pub(crate) async fn keys(&self, prefix: &str, mode: ReadMode) -> Option<Vec<String>> {
+        let keys = self.0.kv_keys(prefix, "", mode.params());
+        timeout(REQUEST_TIMEOUT, keys).await.ok()?.ok()
+    }
+
+    /// Sends a blocking query for a key. `None` if there was no answer.
+    pub(crate) async fn watch(&self, key: &str, mode: ReadMode, index: u64) -> Option<Watched> {
+        let mode = match mode {
+            ReadMode::Default => "",
+            ReadMode::Consistent => "&consistent",
+            ReadMode::List => "&recurse",
+            ReadMode::Stale => "&stale",
+        };
+        let path = format!("/v1/kv/{key}?index={index}&wait={}s{mode}", WAIT.as_secs());
+        let response = self.0.with_timeout(WAIT * 2).get(&path).await.ok()?;
+        let mut entries: Vec<KvPair> = match response.status.as_u16() {
+            200 => serde_json::from_slice(&response.body).expect("entries"),
+            404 => Vec::new(),
+            _ => return None,
+        };
+        Some(Watched {
+            index: response.index().expect("an answer has an index"),
+            entry: entries.pop(),
+        })
     }
 }
 

@@ -15,14 +15,26 @@ use tokio::time::sleep;
 use crate::api::{Change, Client, ReadMode, WriteOutcome};
 use crate::history::History;
 use crate::lock_holders::Lock;
+use crate::watchers::Counter;
 use tests::{Op, Registers};
 
 /// Default number of clients per node that use the shared keys.
 const SHARED_KEY_CLIENTS: u64 = 2;
 
-/// State that the clients of all hosts share.
+/// Prefix of the keys that name the timelines whose clients have written to a cluster.
+const MARKERS: &str = "timeline/";
+
+/// State that the clients of all hosts of a timeline share.
 #[derive(Default)]
 pub(crate) struct Shared {
+    /// Number of the timeline. It starts every key that these clients write.
+    pub(crate) timeline: usize,
+    /// The timeline whose data this one began with.
+    parent: Option<usize>,
+    /// Whether the key that names the timeline was written.
+    is_marked: Cell<bool>,
+    /// The key that blocking queries watch.
+    pub(crate) counter: Counter,
     pub(crate) history: RefCell<History>,
     pub(crate) registers: RefCell<Registers>,
     pub(crate) stopped: Cell<bool>,
@@ -34,13 +46,36 @@ pub(crate) struct Shared {
     sessions: Cell<u64>,
 }
 
+impl Shared {
+    pub(crate) fn new(timeline: usize, parent: Option<usize>) -> Self {
+        let shared = Self {
+            timeline,
+            parent,
+            ..Self::default()
+        };
+        shared.registers.borrow_mut().prefix = shared.key("");
+        shared
+    }
+
+    /// The key with this name in this timeline.
+    pub(crate) fn key(&self, name: &str) -> String {
+        format!("{}/{name}", self.timeline)
+    }
+}
+
 /// Starts the clients of a node on its host. `name` must be unique for each start of each host.
 pub(crate) fn start(api: &Client, name: &str, shared: &Rc<Shared>, seed: u64) {
     spawn_local(write(
         api.clone(),
-        format!("w/{name}"),
+        shared.key(&format!("w/{name}")),
         Rc::clone(shared),
         SeededRandom::new(seed + 1),
+    ));
+    spawn_local(check_cluster(
+        api.clone(),
+        name.to_owned(),
+        Rc::clone(shared),
+        SeededRandom::new(!seed),
     ));
     for number in 0..SHARED_KEY_CLIENTS + shared.extra_clients.get() {
         let client = SharedKeyClient {
@@ -73,9 +108,36 @@ async fn write(api: Client, prefix: String, shared: Rc<Shared>, random: SeededRa
     }
 }
 
+/// Checks that the agent reads its own cluster: it must never show the key that names another timeline.
+async fn check_cluster(api: Client, name: String, shared: Rc<Shared>, random: SeededRandom) {
+    let marker = |timeline: usize| format!("{MARKERS}{timeline}");
+    let (own, inherited) = (marker(shared.timeline), shared.parent.map(marker));
+    loop {
+        sleep(Duration::from_millis(50 + random.below(400))).await;
+        if shared.stopped.get() {
+            return;
+        }
+        if !shared.is_marked.get() {
+            let written = api.change(&own, Change::Put("", KvPut::default())).await;
+            if let WriteOutcome::Answered(true) = written {
+                shared.is_marked.set(true);
+            }
+        }
+        let mode = [ReadMode::Default, ReadMode::Stale][random.below(2) as usize];
+        for found in api.keys(MARKERS, mode).await.unwrap_or_default() {
+            assert!(
+                found == own || Some(&found) == inherited.as_ref(),
+                "{name} of {own} reads another cluster: a {mode:?} read shows {found}"
+            );
+        }
+    }
+}
+
 /// Writes `number` keys at once, to get a long log.
 pub(crate) async fn fill(api: &Client, number: u64, shared: &Shared) {
-    let keys: Vec<String> = (0..number).map(|n| format!("w/fill/{n}")).collect();
+    let keys: Vec<String> = (0..number)
+        .map(|n| shared.key(&format!("w/fill/{n}")))
+        .collect();
     join_all(keys.iter().map(|key| put(api, key, shared))).await;
 }
 

@@ -1,39 +1,30 @@
 //! A simulated cluster: real nodes on simulated hosts, with clients on each of them, and checks in every step.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
-use std::error::Error;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use agent::config::{self, Config, FlagSettings, Format, Machine, SourceFile};
-use agent::node::{self, Node, Phase};
-use agent_env::{Disk as _, Env, Keep, MemoryDisk, Random as _, SeededRandom};
-use agent_raft::Inspector;
-use agent_state::KvEntry;
-use tests::{RaftRules, Violation};
-use tokio::runtime::Handle;
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
-use tokio::task::spawn_local;
-use uuid::Uuid;
+use agent::node::Node;
+use agent_env::{Keep, Random as _, SeededRandom};
+use tests::{Source, Violation};
 
-use crate::api::{self, Client};
-use crate::clients::{self, Shared};
+use self::host::{Host, Request};
+use self::timelines::Timeline;
+use crate::clients::Shared;
 use crate::host_clock::HostClock;
-use crate::lock_holders;
-use crate::net::{Network, SimNet};
+use crate::net::Network;
 use crate::server_info::ServerInfo;
 
 mod checks;
+mod disks;
+mod host;
+mod timelines;
+
+pub(crate) use disks::Backup;
 
 /// Number of steps between two checks of a condition.
 const STEPS_PER_CHECK: u64 = 10;
-
-/// Port of the HTTP API on every host.
-const HTTP_PORT: u16 = 8500;
 
 /// Time limit, in simulated time, for every condition that a healthy network must lead to. Failure detection, two joins
 /// and several elections take much less.
@@ -44,167 +35,21 @@ pub(crate) struct Cluster<'a> {
     sim: turmoil::Sim<'a>,
     pub(crate) net: Network,
     pub(crate) random: SeededRandom,
+    /// State of the clients of the first timeline.
     pub(crate) shared: Rc<Shared>,
     hosts: BTreeMap<u8, Rc<Host>>,
     seed: u64,
-    /// Raft's rules, checked in every step.
-    rules: RaftRules,
+    timelines: Vec<Timeline>,
+    /// The highest number of a disk so far.
+    disks: u64,
+    /// Kinds of alarms that the scenario gives a reason for.
+    allowed_alarms: Vec<&'static str>,
     /// Number of clusters that may form in this run.
     allowed_clusters: usize,
 }
 
-/// A simulated host.
-pub(crate) struct Host {
-    number: u8,
-    seed: u64,
-    net: Network,
-    clock: HostClock,
-    disk: MemoryDisk,
-    /// Whether one of its clients holds a lock.
-    has_lock_holder: Cell<bool>,
-    /// Additional members of its JSON configuration.
-    settings: RefCell<String>,
-    starts: Cell<u64>,
-    node: RefCell<Option<Node>>,
-    /// Observes its Raft state while it runs as a server.
-    inspector: RefCell<Option<Inspector>>,
-    requests: RefCell<Option<UnboundedSender<Request>>>,
-    /// Whether it was started and has neither crashed nor exited.
-    running: Cell<bool>,
-}
-
-/// A request to the software of a host. It must run on the host to use its clock and network.
-enum Request {
-    Join(String),
-    Leave,
-    /// Transfer leadership to this node, or to the most advanced one.
-    Transfer(Option<Uuid>),
-    /// Write this many keys at once.
-    Fill(u64),
-    /// Read all keys of the node into the cell.
-    Everything(Rc<RefCell<Vec<KvEntry>>>),
-}
-
 pub(crate) fn ip(number: u8) -> IpAddr {
     Ipv4Addr::new(10, 0, 0, number).into()
-}
-
-/// The CA of every simulated cluster. A generated one would use random numbers of the operating system, and a seed
-/// would not determine the run.
-const CA_KEY: &str = include_str!("../../agent/src/ca/tests/own-ca.key");
-const CA_ROOT: &str = include_str!("../../agent/src/ca/tests/own-ca.pem");
-
-fn data_dir() -> PathBuf {
-    PathBuf::from("/data")
-}
-
-impl Host {
-    fn config(&self) -> Config {
-        let settings = self.settings.borrow();
-        // With one datacenter the WAN pool would only duplicate the LAN pool.
-        let ports = match settings.contains("\"ports\"") {
-            true => "",
-            false => r#""ports": {"serf_wan": -1}, "#,
-        };
-        let text = format!(
-            r#"{{"node_name": "n{0}", "bind_addr": "{1}", "client_addr": "{1}", "data_dir": "/data",
-                "connect": {{"ca_config": {2}}}, {ports}{settings}}}"#,
-            self.number,
-            ip(self.number),
-            serde_json::json!({"PrivateKey": CA_KEY, "RootCert": CA_ROOT}),
-        );
-        let file = SourceFile {
-            name: "simulated.json".to_owned(),
-            format: Format::Json,
-            text,
-        };
-        let machine = Machine {
-            hostname: format!("n{}", self.number),
-            private_ipv4: Vec::new(),
-            public_ipv6: Vec::new(),
-            network: Default::default(),
-            temporary_dir: PathBuf::from("/tmp"),
-        };
-        config::load(&[file], &FlagSettings::default(), &machine)
-            .expect("the scenario's settings are valid")
-            .config
-    }
-
-    /// Drops the node after it has stopped.
-    fn clear_node(&self) {
-        self.node.borrow_mut().take();
-        self.inspector.borrow_mut().take();
-    }
-
-    /// Runs the software of the host: an agent, and clients that use it.
-    async fn run(self: Rc<Self>, shared: Rc<Shared>) -> Result<(), Box<dyn Error>> {
-        self.starts.set(self.starts.get() + 1);
-        let start = self.starts.get();
-        let seed = self.seed ^ (u64::from(self.number) << 32) ^ (start << 40);
-        let env = Env {
-            clock: Arc::new(self.clock.clone()),
-            net: Arc::new(SimNet {
-                network: self.net.clone(),
-                host: ip(self.number),
-            }),
-            disk: Arc::new(self.disk.clone()),
-            random: Arc::new(SeededRandom::new(seed)),
-        };
-        spawn_local(self.clock.clone().run());
-        let config = self.config();
-        let node = node::start(env.clone(), config.clone(), Handle::current()).await?;
-        api::serve(&node, env.clone(), &config).await?;
-        let client = Client::new(SocketAddr::new(ip(self.number), HTTP_PORT), &env);
-        let mut phase = node.phase();
-        *self.node.borrow_mut() = Some(node.clone());
-        *self.inspector.borrow_mut() = node.inspector();
-        let name = format!("n{}.{start}", self.number);
-        clients::start(&client, &name, &shared, seed);
-        if self.has_lock_holder.get() {
-            lock_holders::start(&client, name, &self.clock, &shared.lock, seed);
-        }
-        let (sender, mut requests) = unbounded_channel();
-        *self.requests.borrow_mut() = Some(sender);
-        loop {
-            match &*phase.borrow_and_update() {
-                Phase::Running | Phase::Leaving => {}
-                Phase::Left => break,
-                Phase::Failed(why) => return Err(format!("n{} failed: {why}", self.number).into()),
-            }
-            tokio::select! {
-                biased;
-                changed = phase.changed() => changed?,
-                Some(request) = requests.recv() => {
-                    spawn_local(handle_request(node.clone(), client.clone(), request, Rc::clone(&shared)));
-                }
-            }
-        }
-        self.clear_node();
-        self.running.set(false);
-        node.shutdown().await;
-        Ok(())
-    }
-}
-
-async fn handle_request(node: Node, api: Client, request: Request, shared: Rc<Shared>) {
-    match request {
-        Request::Join(address) => {
-            // The scenario waits for the result of the join, so a failure shows there.
-            let _ = node.join(&address).await;
-        }
-        Request::Leave => {
-            let _ = node.leave().await;
-        }
-        Request::Transfer(to) => {
-            // The transfer may fail. The checks are the same in both cases.
-            let _ = node.transfer_leader(to).await;
-        }
-        Request::Fill(number) => clients::fill(&api, number, &shared).await,
-        Request::Everything(answer) => {
-            let found = clients::all_entries(&node).await;
-            *answer.borrow_mut() = found;
-        }
-    }
 }
 
 impl Cluster<'_> {
@@ -217,38 +62,21 @@ impl Cluster<'_> {
             .simulation_duration(Duration::from_secs(24 * 3600))
             .build();
         let net = Network::new(seed);
-        let hosts = (1..=hosts)
-            .map(|number| {
-                let host = Host {
-                    number,
-                    seed,
-                    clock: HostClock::new(
-                        net.clone(),
-                        Duration::from_millis(
-                            SeededRandom::new(seed ^ u64::from(number)).below(5000),
-                        ),
-                    ),
-                    net: net.clone(),
-                    has_lock_holder: Cell::new(false),
-                    disk: MemoryDisk::new(),
-                    settings: RefCell::default(),
-                    starts: Cell::new(0),
-                    node: RefCell::default(),
-                    inspector: RefCell::default(),
-                    requests: RefCell::default(),
-                    running: Cell::new(false),
-                };
-                (number, Rc::new(host))
-            })
-            .collect();
+        let first = Timeline::first();
+        let shared = Rc::clone(&first.shared);
+        let host = |number| Host::new(number, seed, &net, &shared);
+        let hosts = (1..=hosts).map(|number| (number, Rc::new(host(number))));
+        let hosts = hosts.collect();
         Self {
             sim,
             net,
             random: SeededRandom::new(seed),
-            shared: Rc::default(),
+            shared,
             hosts,
             seed,
-            rules: RaftRules::default(),
+            timelines: vec![first],
+            disks: u8::MAX.into(),
+            allowed_alarms: Vec::new(),
             allowed_clusters: 1,
         }
     }
@@ -256,6 +84,53 @@ impl Cluster<'_> {
     /// Allows several clusters in this run. They must never merge.
     pub(crate) fn allow_clusters(&mut self, number: usize) {
         self.allowed_clusters = number;
+    }
+
+    /// Allows alarms of this kind at the end of the run. Any other alarm is a false one.
+    pub(crate) fn allow_alarm(&mut self, kind: &'static str) {
+        self.allowed_alarms.push(kind);
+    }
+
+    /// Allows the agent of a host to refuse to start, or to exit with an error.
+    pub(crate) fn allow_failure(&self, number: u8, allowed: bool) {
+        self.hosts[&number].may_fail.set(allowed);
+    }
+
+    /// The error with which the agent of a host has exited after its last start.
+    pub(crate) fn failure(&self, number: u8) -> Option<String> {
+        self.hosts[&number].failure.borrow().clone()
+    }
+
+    /// Whether a random choice with a chance of one in `n` is made.
+    pub(crate) fn one_in(&self, n: u64) -> bool {
+        self.random.below(n) == 0
+    }
+
+    /// `count` of `hosts`, chosen at random, and the others.
+    pub(crate) fn choose(&self, count: usize, hosts: &[u8]) -> (Vec<u8>, Vec<u8>) {
+        let mut others = hosts.to_vec();
+        let choose = |_| others.remove(self.random.below(others.len() as u64) as usize);
+        ((0..count).map(choose).collect(), others)
+    }
+
+    /// Cuts each of `these` hosts off from each of `those`.
+    pub(crate) fn partition(&self, these: &[u8], those: &[u8]) {
+        for this in these {
+            for that in those {
+                self.net.cut(ip(*this), ip(*that));
+            }
+        }
+    }
+
+    /// Makes the agent of a host run out of file descriptors, for files and sockets, or ends that.
+    pub(crate) fn set_out_of_descriptors(&self, number: u8, exhausted: bool) {
+        self.hosts[&number].disk().set_out_of_descriptors(exhausted);
+        self.net.set_out_of_descriptors(ip(number), exhausted);
+    }
+
+    /// Sets the node name of a host from its next start on.
+    pub(crate) fn rename(&self, number: u8, name: String) {
+        self.hosts[&number].name.replace(name);
     }
 
     /// A random time up to `max`.
@@ -268,14 +143,13 @@ impl Cluster<'_> {
         let host = Rc::clone(&self.hosts[&number]);
         assert!(!host.running.replace(true), "n{number} is running already");
         *host.settings.borrow_mut() = settings.to_owned();
+        host.failure.take();
         self.net.power_on(ip(number));
         if host.starts.get() > 0 {
             self.sim.bounce(ip(number));
             return;
         }
-        let shared = Rc::clone(&self.shared);
-        self.sim
-            .host(ip(number), move || Rc::clone(&host).run(Rc::clone(&shared)));
+        self.sim.host(ip(number), move || Rc::clone(&host).run());
     }
 
     /// Starts a stopped host with its previous settings.
@@ -294,13 +168,13 @@ impl Cluster<'_> {
             self.sim.crash(ip(number));
         }
         host.clear_node();
-        host.disk.crash(keep);
+        host.disk().crash(keep);
     }
 
     /// Sets a random latency of up to 40 ms for each sync of a host's disk.
     pub(crate) fn randomize_sync_latency(&self, number: u8) {
         let latency = self.time_up_to(Duration::from_millis(40));
-        self.hosts[&number].disk.set_sync_latency(latency);
+        self.hosts[&number].disk().set_sync_latency(latency);
     }
 
     /// The clocks of a host.
@@ -311,17 +185,6 @@ impl Cluster<'_> {
     /// Adds a client that holds a lock, from the next start of the host on.
     pub(crate) fn start_lock_holder(&self, number: u8) {
         self.hosts[&number].has_lock_holder.set(true);
-    }
-
-    /// Moves the `raft/` folder of a stopped host aside.
-    pub(crate) fn move_raft_folder_aside(&self, number: u8) {
-        let host = &self.hosts[&number];
-        assert!(!host.running.get());
-        let aside = data_dir().join(format!("raft.{}", host.starts.get()));
-        host.disk
-            .rename(&data_dir().join("raft"), &aside)
-            .and_then(|()| host.disk.sync_dir(&data_dir()))
-            .expect("a simulated disk that is not faulty");
     }
 
     /// Starts a graceful leave of a host, like SIGINT.
@@ -378,6 +241,11 @@ impl Cluster<'_> {
         }
     }
 
+    /// Advances the simulation by a random time up to `max`.
+    pub(crate) fn run_up_to(&mut self, max: Duration) {
+        self.run(self.time_up_to(max));
+    }
+
     /// Advances the simulation until `condition` holds, for at most `limit`.
     pub(crate) fn run_until(&mut self, limit: Duration, condition: impl Fn(&Self) -> bool) {
         let until = self.sim.elapsed() + limit;
@@ -395,6 +263,15 @@ impl Cluster<'_> {
         what: &str,
         condition: impl Fn(&Self) -> Result<(), String>,
     ) {
+        self.wait_until_within(RECOVERY_TIMEOUT, what, condition);
+    }
+
+    fn wait_until_within(
+        &mut self,
+        limit: Duration,
+        what: &str,
+        condition: impl Fn(&Self) -> Result<(), String>,
+    ) {
         let begun = self.sim.elapsed();
         loop {
             for _ in 0..STEPS_PER_CHECK {
@@ -403,7 +280,7 @@ impl Cluster<'_> {
             match condition(self) {
                 Ok(()) => return,
                 Err(missing) => assert!(
-                    self.sim.elapsed() - begun < RECOVERY_TIMEOUT,
+                    self.sim.elapsed() - begun < limit,
                     "timed out: {what}: {missing}; cut: {:?}",
                     self.net.cuts()
                 ),
@@ -416,12 +293,26 @@ impl Cluster<'_> {
         if let Err(error) = self.sim.step() {
             panic!("after {:?}: {error}", self.sim.elapsed());
         }
-        if let Err(broken) = self.check() {
+        if let Err(broken) = self.reap().and_then(|()| self.check()) {
             panic!("after {:?}: {broken}", self.sim.elapsed());
         }
     }
 
-    /// Checks Raft's rules and the number of clusters.
+    /// Ends the processes of agents that have exited with an error, which only some may.
+    fn reap(&mut self) -> Result<(), Violation> {
+        let exited = self.hosts.values().find(|host| host.has_failed());
+        let Some(host) = exited.cloned() else {
+            return Ok(());
+        };
+        if !host.may_fail.get() {
+            let why = self.failure(host.number).unwrap_or_default();
+            return Err(format!("n{} failed: {why}", host.number));
+        }
+        self.crash(host.number, Keep::Everything);
+        self.reap()
+    }
+
+    /// Checks Raft's rules in each timeline, that timelines exchange no entry, and the number of clusters.
     fn check(&mut self) -> Result<(), Violation> {
         let mut changed = false;
         for (number, host) in &self.hosts {
@@ -434,7 +325,12 @@ impl Cluster<'_> {
                 continue;
             };
             changed = true;
-            self.rules.observe(host.starts.get(), &observation)?;
+            let source = Source {
+                disk: host.disk_number.get(),
+                process: host.starts.get(),
+            };
+            timelines::observe(&mut self.timelines, host.timeline(), source, &observation)
+                .map_err(|violation| format!("n{number}: {violation}"))?;
             if observation.state.leads {
                 let mut history = self.shared.history.borrow_mut();
                 history.record((observation.cluster, observation.state.term, *number));
@@ -443,19 +339,19 @@ impl Cluster<'_> {
         if !changed {
             return Ok(());
         }
-        self.rules.check_quorums()?;
+        for timeline in &mut self.timelines {
+            timeline.rules.check_quorums()?;
+        }
         match self.clusters() {
-            number if number > self.allowed_clusters => Err(format!(
-                "too many clusters: {:?}",
-                self.rules.clusters().collect::<Vec<_>>()
-            )),
+            number if number > self.allowed_clusters => Err(format!("too many clusters: {number}")),
             _ => Ok(()),
         }
     }
 
     /// Number of clusters that have formed in this run.
     pub(crate) fn clusters(&self) -> usize {
-        self.rules.clusters().count()
+        let ids = self.timelines.iter().flat_map(|of| of.rules.clusters());
+        ids.collect::<BTreeSet<_>>().len()
     }
 
     /// Number of alive members that a host sees in the WAN pool.
@@ -468,9 +364,12 @@ impl Cluster<'_> {
             .count()
     }
 
-    /// The digest of the run, for scenarios that do not call [`Cluster::finish`].
+    /// The digest of the run.
     pub(crate) fn digest(&self) -> u64 {
         let mut history = self.shared.history.borrow_mut();
+        for timeline in &self.timelines {
+            history.record(timeline.shared.registers.borrow().trace());
+        }
         history.record((self.seed, self.sim.elapsed(), self.net.digest()));
         history.digest()
     }

@@ -34,13 +34,18 @@ mod api;
 mod clients;
 mod clocks;
 mod cluster;
+mod copies;
 mod datacenters;
 mod history;
 mod host_clock;
 mod lock_holders;
 mod net;
+mod other_clusters;
+mod process_faults;
+mod rollbacks;
 mod scenarios;
 mod server_info;
+mod watchers;
 
 use std::process::ExitCode;
 
@@ -72,6 +77,29 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("bootstrap_expect", scenarios::bootstrap_expect),
     ("clock_drift", clocks::clock_drift),
     ("datacenters", datacenters::datacenters),
+    ("copy_beside_original", copies::copy_beside_original),
+    ("copy_cut_off", copies::copy_cut_off),
+    ("second_process", copies::second_process),
+    ("original_returns", copies::original_returns),
+    ("rolled_back_server", rollbacks::rolled_back_server),
+    ("rolled_back_majority", rollbacks::rolled_back_majority),
+    (
+        "rolled_back_majority_cut_off",
+        rollbacks::rolled_back_majority_cut_off,
+    ),
+    ("rolled_back_cluster", rollbacks::rolled_back_cluster),
+    ("old_voters_return", rollbacks::old_voters_return),
+    (
+        "recovery_during_partition",
+        rollbacks::recovery_during_partition,
+    ),
+    ("wrong_join", other_clusters::wrong_join),
+    ("address_reuse", other_clusters::address_reuse),
+    ("server_turns_client", process_faults::server_turns_client),
+    (
+        "exhausted_descriptors",
+        process_faults::exhausted_descriptors,
+    ),
 ];
 
 /// Scenarios that must fail, so they only run as expected failures or by name.

@@ -20,7 +20,7 @@ use self::connection::Connection;
 mod connection;
 mod socket;
 
-pub(crate) use socket::SimNet;
+pub(crate) use socket::{Process, SimNet};
 
 /// Longest TCP retransmission timeout: Linux's `TCP_RTO_MAX`.
 const RETRANSMIT_MAX: Duration = Duration::from_secs(120);
@@ -73,6 +73,8 @@ struct HostState {
     /// Number of its last start. Connections of earlier starts are unknown.
     boot_id: u64,
     next_port: u16,
+    /// Whether its agent can open and accept no more sockets.
+    out_of_descriptors: bool,
     listeners: BTreeMap<u16, AcceptQueue>,
     udp: BTreeMap<u16, DatagramQueue>,
 }
@@ -149,6 +151,12 @@ impl Network {
         for connection in state.connections.values_mut() {
             connection.reset_if_on(host, boot_id);
         }
+    }
+
+    /// While set, the agent of a host gets `EMFILE` for every new socket. Connections to it wait to be accepted.
+    pub(crate) fn set_out_of_descriptors(&self, host: IpAddr, exhausted: bool) {
+        let mut state = self.state();
+        state.hosts.entry(host).or_default().out_of_descriptors = exhausted;
     }
 
     /// Switches a host off. Nothing that its software still sends is delivered.

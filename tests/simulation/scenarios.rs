@@ -10,7 +10,7 @@ use crate::net::NetworkConditions;
 pub(crate) const SERVERS: [u8; 3] = [1, 2, 3];
 
 /// Settings of every server except the first one at its first start.
-const SERVER: &str =
+pub(crate) const SERVER: &str =
     r#""server": true, "retry_interval": "1s", "retry_join": ["10.0.0.1", "10.0.0.2", "10.0.0.3"]"#;
 
 /// Settings of the first server at its first start.
@@ -58,6 +58,43 @@ pub(crate) fn formed_on<'a>(mut cluster: Cluster<'a>, extra_settings: &str) -> C
     cluster.wait_for_voters(&[2, 3]);
     cluster.start(1, &format!("{SERVER}{extra_settings}"));
     cluster.wait_for_voters(&SERVERS);
+    cluster
+}
+
+/// Settings of an agent that joins these hosts.
+pub(crate) fn joining(hosts: &[u8]) -> String {
+    let addresses: Vec<String> = hosts.iter().map(|host| ip(*host).to_string()).collect();
+    format!(r#""retry_interval": "1s", "retry_join": {addresses:?}"#)
+}
+
+/// Settings of a server that joins these hosts.
+pub(crate) fn server_joining(hosts: &[u8]) -> String {
+    format!(r#""server": true, {}"#, joining(hosts))
+}
+
+/// Settings that keep so little of the log that a server which is behind gets a snapshot.
+pub(crate) const SHORT_LOG: &str = r#", "raft_snapshot_threshold": 40, "raft_trailing_logs": 10"#;
+
+/// Forms a cluster of `servers` with `-bootstrap-expect`, which takes less simulated time than [`formed`], and waits
+/// until it accepts writes.
+pub(crate) fn form(cluster: &mut Cluster<'_>, servers: &[u8], extra_settings: &str) {
+    let (joining, count) = (server_joining(servers), servers.len());
+    for server in servers {
+        let settings = format!(r#"{joining}, "bootstrap_expect": {count}{extra_settings}"#);
+        cluster.start(*server, &settings);
+        cluster.run_up_to(Duration::from_millis(50));
+    }
+    cluster.wait_for_voters(servers);
+    cluster.wait_for_writes(servers[0]);
+}
+
+/// A cluster of [`SERVERS`] and the client 4, with a short log for every other seed, and spare hosts up to `hosts`.
+pub(crate) fn formed_with_client<'a>(seed: u64, hosts: u8) -> Cluster<'a> {
+    let mut cluster = Cluster::new(seed, hosts);
+    let log = if cluster.one_in(2) { SHORT_LOG } else { "" };
+    form(&mut cluster, &SERVERS, log);
+    cluster.start(4, CLIENT);
+    cluster.run(Duration::from_millis(300));
     cluster
 }
 

@@ -11,6 +11,8 @@ pub(crate) struct ServerInfo {
     pub(crate) leader: String,
     /// Number of voters in its configuration, including itself.
     pub(crate) voters: usize,
+    /// Its configuration as text, with the address of each server.
+    pub(crate) configuration: String,
     /// Log index of its configuration.
     pub(crate) configuration_index: u64,
     pub(crate) committed: u64,
@@ -31,6 +33,7 @@ impl ServerInfo {
             voters: raft["latest_configuration"]
                 .matches("Suffrage:Voter")
                 .count(),
+            configuration: raft["latest_configuration"].clone(),
             configuration_index: number("latest_configuration_index"),
             committed: number("commit_index"),
             last_index: number("last_log_index"),

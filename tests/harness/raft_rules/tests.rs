@@ -20,6 +20,10 @@ fn server(id: RaftId) -> ObservationBuilder {
     })
 }
 
+fn on_first_disk(process: u64) -> Source {
+    Source { disk: 0, process }
+}
+
 fn entry(term: u64, index: u64) -> EntryDigest {
     EntryDigest {
         position: Position { term, index },
@@ -76,7 +80,7 @@ impl ObservationBuilder {
 fn rules_after(observations: impl IntoIterator<Item = ObservationBuilder>) -> RaftRules {
     let mut rules = RaftRules::default();
     for ObservationBuilder(observation) in observations {
-        rules.observe(1, &observation).unwrap();
+        rules.observe(on_first_disk(1), &observation).unwrap();
         rules.check_quorums().unwrap();
     }
     rules
@@ -90,7 +94,7 @@ fn assert_violation(
     why: &str,
 ) {
     let violation = rules
-        .observe(process, &observation)
+        .observe(on_first_disk(process), &observation)
         .and_then(|()| rules.check_quorums());
     let violation = violation.expect_err("a rule is broken");
     assert!(violation.contains(why), "{violation}");
@@ -208,7 +212,7 @@ fn commit_and_applied_index_cannot_decrease() {
     );
     // A new process may start with lower ones.
     before()
-        .observe(2, &server(1).has(&all, 2).commits(1, 1).0)
+        .observe(on_first_disk(2), &server(1).has(&all, 2).commits(1, 1).0)
         .unwrap();
 }
 
@@ -229,9 +233,11 @@ fn entries_on_disk_survive_a_restart() {
         "was on disk and is gone",
     );
     // The last entry was not on disk, and purged entries are in a snapshot.
-    before().observe(2, &server(1).has(&all[..2], 2).0).unwrap();
     before()
-        .observe(2, &server(1).has(&[], 0).purged(1, 2).0)
+        .observe(on_first_disk(2), &server(1).has(&all[..2], 2).0)
+        .unwrap();
+    before()
+        .observe(on_first_disk(2), &server(1).has(&[], 0).purged(1, 2).0)
         .unwrap();
 }
 
@@ -261,7 +267,51 @@ fn a_joint_configuration_needs_both_quorums() {
     let seen = || rules_after([server(2).has(&all, 2), joint().has(&all, 2)]);
     assert_violation(seen(), 1, joint().counts(2), "of a quorum");
     let mut rules = seen();
-    rules.observe(1, &server(5).has(&all, 2).0).unwrap();
-    rules.observe(1, &joint().counts(2).0).unwrap();
+    rules
+        .observe(on_first_disk(1), &server(5).has(&all, 2).0)
+        .unwrap();
+    rules
+        .observe(on_first_disk(1), &joint().counts(2).0)
+        .unwrap();
     rules.check_quorums().unwrap();
+}
+
+const COPIED_DISK: Source = Source {
+    disk: 1,
+    process: 1,
+};
+
+#[test]
+fn a_rolled_back_disk_may_lack_entries_but_not_commit_others() {
+    let all = [entry(1, 1), entry(1, 2)];
+    let mut rules = rules_after([server(1).has(&all, 2).commits(2, 2)]);
+    let rolled_back = server(1).has(&all[..1], 1).commits(1, 1);
+    rules.observe(COPIED_DISK, &rolled_back.0).unwrap();
+    let forked = server(1).gets(&[entry(2, 2)]).commits(2, 2);
+    let violation = rules.observe(COPIED_DISK, &forked.0).unwrap_err();
+    assert!(violation.contains("committed entry"), "{violation}");
+}
+
+#[test]
+fn a_snapshot_ends_with_the_committed_entry() {
+    let all = [entry(1, 1), entry(1, 2)];
+    let rules = rules_after([server(1).has(&all, 2).commits(2, 2)]);
+    let forked = server(2).has(&[], 2).purged(2, 2);
+    assert_violation(rules, 1, forked, "in the snapshot of");
+}
+
+#[test]
+fn an_entry_must_not_pass_to_another_history() {
+    let original = rules_after([server(1).has(&[entry(1, 1), entry(2, 2)], 2)]);
+    let mut fork = RaftRules::default();
+    let check = |fork: &RaftRules, ObservationBuilder(observation)| {
+        fork.check_apart(&original, COPIED_DISK, &observation)
+    };
+    let inherited = || server(1).has(&[entry(1, 1)], 1);
+    check(&fork, inherited()).unwrap();
+    fork.observe(COPIED_DISK, &inherited().0).unwrap();
+    check(&fork, server(1).gets(&[entry(3, 2)])).unwrap();
+    check(&fork, server(1).gets(&[entry(2, 2)]).leads(2)).unwrap();
+    let violation = check(&fork, server(1).gets(&[entry(2, 2)])).unwrap_err();
+    assert!(violation.contains("two histories mix"), "{violation}");
 }

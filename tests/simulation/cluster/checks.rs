@@ -1,14 +1,19 @@
-//! Conditions on voters and leader, and the final comparison of all servers.
+//! Conditions on voters, leader, members and alarms, and the final comparison of all servers.
 
-use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use agent::node::Node;
+use agent_gossip::Status;
 use agent_state::KvEntry;
 
-use super::{Cluster, Request};
+use super::{Cluster, Request, ip};
 use crate::server_info::ServerInfo;
+
+/// Time limit, in simulated time, for a blocking query to notice a change and for an alarm to be raised.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(45);
 
 impl Cluster<'_> {
     /// Waits until the voters are exactly `servers`, and all of them know that this configuration is committed and
@@ -89,11 +94,108 @@ impl Cluster<'_> {
         }
     }
 
-    /// Stops the clients and checks the whole run: the operations must be linearizable, and all `servers` must have the
-    /// same keys with every acknowledged write. Returns the digest.
+    /// Waits until clients of the timeline of `host` have had some more writes acknowledged.
+    pub(crate) fn wait_for_writes(&mut self, host: u8) {
+        let shared = Rc::clone(&self.timeline_of(host).shared);
+        let count = || shared.history.borrow().acknowledged.len();
+        let wanted = count() + 10;
+        let what = format!("the cluster of n{host} accepts writes");
+        self.wait_until(&what, |_| match wanted.saturating_sub(count()) {
+            0 => Ok(()),
+            missing => Err(format!("{missing} more")),
+        });
+    }
+
+    /// Checks that none of `hosts` takes an agent at the address of one of `strangers` for a living member or a peer.
+    pub(crate) fn check_unknown(&self, hosts: &[u8], strangers: &[u8]) -> Result<(), String> {
+        for host in hosts {
+            let node = self.hosts[host].node.borrow();
+            let members = node.as_ref().map(Node::members).unwrap_or_default();
+            let peers = self.server_info(*host).map(|info| info.configuration);
+            for stranger in strangers.iter().map(|number| ip(*number)) {
+                let mut alive = members.iter().filter(|of| of.status == Status::Alive);
+                if let Some(member) = alive.find(|member| member.addr.ip() == stranger) {
+                    return Err(format!("n{host} lists {} at {stranger}", member.name));
+                }
+                let address = format!("Address:{stranger}:");
+                if peers.as_ref().is_some_and(|of| of.contains(&address)) {
+                    return Err(format!("n{host} has a peer at {stranger}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Advances the simulation by `time`, during which [`Cluster::check_unknown`] must hold.
+    pub(crate) fn run_without(&mut self, time: Duration, hosts: &[u8], strangers: &[u8]) {
+        let until = self.sim.elapsed() + time;
+        while self.sim.elapsed() < until {
+            self.run(Duration::from_millis(100));
+            if let Err(found) = self.check_unknown(hosts, strangers) {
+                panic!(
+                    "after {:?}: a stranger is admitted: {found}",
+                    self.sim.elapsed()
+                );
+            }
+        }
+    }
+
+    /// The alarms of a host, by `KIND.NODE`.
+    fn alarms(&self, number: u8) -> BTreeMap<String, String> {
+        let node = self.hosts[&number].node.borrow();
+        let alarms = node.as_ref().and_then(|node| node.info().remove("alarms"));
+        alarms.unwrap_or_default()
+    }
+
+    /// Waits until one of `hosts` has raised an alarm of one of these kinds.
+    pub(crate) fn wait_for_alarm(&mut self, hosts: &[u8], kinds: &[&'static str]) {
+        self.allowed_alarms.extend(kinds);
+        let what = format!("one of {hosts:?} raises an alarm {kinds:?}");
+        self.wait_until_within(NOTICE_TIMEOUT, &what, |cluster| {
+            let alarms = hosts
+                .iter()
+                .flat_map(|host| cluster.alarms(*host).into_keys());
+            let alarms: Vec<String> = alarms.collect();
+            match alarms.iter().any(|key| is_of_kind(key, kinds)) {
+                true => Ok(()),
+                false => Err(format!("they have {alarms:?}")),
+            }
+        });
+    }
+
+    /// Checks the timeline of `servers` as [`Cluster::check_timeline`] does, and that there is no false alarm. Returns
+    /// the digest of the run.
     pub(crate) fn finish(&mut self, servers: &[u8]) -> u64 {
-        self.shared.stopped.set(true);
-        let acknowledged = self.shared.history.borrow().acknowledged.clone();
+        self.check_timeline(servers);
+        for host in self.hosts.keys() {
+            for (key, text) in self.alarms(*host) {
+                let is_allowed = is_of_kind(&key, &self.allowed_alarms);
+                assert!(is_allowed, "n{host} raises a false alarm {key}: {text}");
+            }
+        }
+        self.digest()
+    }
+
+    /// Stops the clients of the timeline of `servers` and checks it: blocking queries must notice a change, the
+    /// operations must be linearizable, and all `servers` must have the same keys, with every acknowledged write and
+    /// none of another timeline.
+    pub(crate) fn check_timeline(&mut self, servers: &[u8]) {
+        let shared = Rc::clone(&self.timeline_of(servers[0]).shared);
+        shared.stopped.set(true);
+        let next = shared.counter.value() + 1;
+        let what = "no blocking query sleeps through a change";
+        self.wait_until_within(NOTICE_TIMEOUT, what, |_| {
+            let (latest, counter) = (shared.counter.value(), &shared.counter);
+            match counter.behind(next).is_empty() {
+                true => Ok(()),
+                false => Err(format!(
+                    "hosts {:?} have not seen {latest}",
+                    counter.behind(latest)
+                )),
+            }
+        });
+        shared.counter.stopped.set(true);
+        let acknowledged = shared.history.borrow().acknowledged.clone();
         assert!(!acknowledged.is_empty(), "no write was ever accepted");
         let answers: Vec<_> = servers.iter().map(|_| Rc::default()).collect();
         // A follower may be behind for a moment.
@@ -115,18 +217,40 @@ impl Cluster<'_> {
                 Ok(())
             }
         });
-        let mut registers = self.shared.registers.borrow_mut();
-        for answer in &answers {
-            for entry in answer.borrow().iter() {
-                registers.check_entry(entry.meta().modify_index, entry.key(), entry.value());
-            }
+        let entries = answers[0].borrow();
+        self.assert_no_foreign_entry(servers[0], &entries);
+        let mut registers = shared.registers.borrow_mut();
+        for entry in entries.iter() {
+            registers.check_entry(entry.meta().modify_index, entry.key(), entry.value());
         }
         registers.check();
-        let mut history = self.shared.history.borrow_mut();
-        history.record(registers.trace());
-        history.record((self.seed, self.sim.elapsed(), self.net.digest()));
-        history.digest()
     }
+
+    /// Checks a server that has no quorum: it has no write of another timeline.
+    pub(crate) fn check_minority(&mut self, server: u8) {
+        let answer: Rc<RefCell<Vec<KvEntry>>> = Rc::default();
+        self.wait_until("it answers a stale read", |cluster| {
+            cluster.send_request(server, Request::Everything(Rc::clone(&answer)));
+            match answer.borrow().is_empty() {
+                true => Err(format!("n{server} shows no key")),
+                false => Ok(()),
+            }
+        });
+        self.assert_no_foreign_entry(server, &answer.borrow());
+    }
+
+    fn assert_no_foreign_entry(&self, server: u8, entries: &[KvEntry]) {
+        let timeline = self.timeline_of(server);
+        if let Some(entry) = entries.iter().find(|entry| timeline.is_foreign(entry)) {
+            panic!("two histories mix: n{server} has the key {}", entry.key());
+        }
+    }
+}
+
+/// Whether the alarm with the key `KIND.NODE` is of one of these kinds.
+fn is_of_kind(key: &str, kinds: &[&str]) -> bool {
+    key.split_once('.')
+        .is_some_and(|(kind, _)| kinds.contains(&kind))
 }
 
 /// Describes the keys of `acknowledged` that are missing in `found`.

@@ -6,10 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use agent_env::{BoxStream, Datagrams, Listener, Net};
 use bytes::{Buf as _, Bytes};
 use futures::future::{BoxFuture, FutureExt as _, ready};
+use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connection::{Connection, End, Segment};
@@ -18,14 +20,36 @@ use super::{AcceptQueue, DatagramQueue, Network, NetworkState};
 /// First port for outgoing connections.
 const FIRST_PORT: u16 = 32768;
 
-/// The network from the view of one host.
+/// Failures of `accept` at one instant after which its caller counts as spinning.
+const ACCEPT_FAILURES_MAX: u32 = 1000;
+
+/// A process on a host. Each has its own file descriptors.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Process {
+    Agent,
+    /// The users of its API.
+    Clients,
+}
+
+/// The network from the view of one process.
 pub(crate) struct SimNet {
     pub(crate) network: Network,
     pub(crate) host: IpAddr,
+    pub(crate) process: Process,
 }
 
 impl SimNet {
+    fn check_descriptors(&self) -> io::Result<()> {
+        let mut state = self.network.state();
+        let exhausted = state.hosts.entry(self.host).or_default().out_of_descriptors;
+        match exhausted && self.process == Process::Agent {
+            true => Err(Errno::MFILE.into()),
+            false => Ok(()),
+        }
+    }
+
     fn bind(&self, addr: SocketAddr) -> io::Result<SocketAddr> {
+        self.check_descriptors()?;
         if addr.ip() != self.host && !addr.ip().is_unspecified() {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
@@ -48,6 +72,7 @@ impl SimNet {
             network: self.network.clone(),
             addr,
             boot_id,
+            failures: (Duration::ZERO, 0),
         })
     }
 
@@ -94,6 +119,7 @@ impl Net for SimNet {
 
     fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
         async move {
+            self.check_descriptors()?;
             let stream = self.open(addr);
             poll_fn(|cx| stream.poll_established(cx)).await?;
             Ok(Box::new(stream) as BoxStream)
@@ -122,16 +148,30 @@ struct SimListener {
     network: Network,
     addr: SocketAddr,
     boot_id: u64,
+    /// When `accept` last failed, and how often at that instant.
+    failures: (Duration, u32),
 }
 
 impl Listener for SimListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
         poll_fn(|cx| {
             let mut state = self.network.state();
+            let now = state.now;
             let host_state = state.hosts.entry(self.addr.ip()).or_default();
             let Some(queue) = host_state.listeners.get_mut(&self.addr.port()) else {
                 return Poll::Pending;
             };
+            if host_state.out_of_descriptors && !queue.waiting.is_empty() {
+                let (at, count) = self.failures;
+                self.failures = (now, if at == now { count + 1 } else { 1 });
+                // Simulated time stands still while a task spins, so the run would hang.
+                assert!(
+                    self.failures.1 < ACCEPT_FAILURES_MAX,
+                    "{} retries a failed accept without a pause",
+                    self.addr
+                );
+                return Poll::Ready(Err(Errno::MFILE.into()));
+            }
             let Some(id) = queue.waiting.pop_front() else {
                 queue.waker = Some(cx.waker().clone());
                 return Poll::Pending;

@@ -1,0 +1,245 @@
+//! A simulated host: its disk and clocks, an agent, and clients that use it.
+
+use std::cell::{Cell, RefCell};
+use std::error::Error;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent::config::{self, Config, FlagSettings, Format, Machine, SourceFile};
+use agent::node::{self, Node, Phase};
+use agent_env::{Env, MemoryDisk, Random as _, SeededRandom};
+use agent_raft::Inspector;
+use agent_state::KvEntry;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::task::spawn_local;
+use uuid::Uuid;
+
+use super::ip;
+use crate::api::{self, Client};
+use crate::clients::{self, Shared};
+use crate::host_clock::HostClock;
+use crate::net::{Network, Process, SimNet};
+use crate::{lock_holders, watchers};
+
+/// Port of the HTTP API on every host.
+const HTTP_PORT: u16 = 8500;
+
+/// A simulated host.
+pub(super) struct Host {
+    pub(super) number: u8,
+    seed: u64,
+    net: Network,
+    pub(super) clock: HostClock,
+    pub(super) disk: RefCell<MemoryDisk>,
+    /// Changes when the disk is replaced.
+    pub(super) disk_number: Cell<u64>,
+    /// Node name of its agent.
+    pub(super) name: RefCell<String>,
+    /// State of the clients of its timeline.
+    pub(super) shared: RefCell<Rc<Shared>>,
+    /// Whether its agent may exit with an error.
+    pub(super) may_fail: Cell<bool>,
+    /// The error with which its agent has exited.
+    pub(super) failure: RefCell<Option<String>>,
+    /// Whether one of its clients holds a lock.
+    pub(super) has_lock_holder: Cell<bool>,
+    /// Additional members of its JSON configuration.
+    pub(super) settings: RefCell<String>,
+    pub(super) starts: Cell<u64>,
+    pub(super) node: RefCell<Option<Node>>,
+    /// Observes its Raft state while it runs as a server.
+    pub(super) inspector: RefCell<Option<Inspector>>,
+    pub(super) requests: RefCell<Option<UnboundedSender<Request>>>,
+    /// Whether it was started and has neither crashed nor exited.
+    pub(super) running: Cell<bool>,
+}
+
+/// A request to the software of a host. It must run on the host to use its clock and network.
+pub(super) enum Request {
+    Join(String),
+    Leave,
+    /// Transfer leadership to this node, or to the most advanced one.
+    Transfer(Option<Uuid>),
+    /// Write this many keys at once.
+    Fill(u64),
+    /// Read all keys of the node into the cell.
+    Everything(Rc<RefCell<Vec<KvEntry>>>),
+}
+
+/// The CA of every simulated cluster. A generated one would use random numbers of the operating system, and a seed
+/// would not determine the run.
+const CA_KEY: &str = include_str!("../../../agent/src/ca/tests/own-ca.key");
+const CA_ROOT: &str = include_str!("../../../agent/src/ca/tests/own-ca.pem");
+
+pub(super) fn data_dir() -> PathBuf {
+    PathBuf::from("/data")
+}
+
+impl Host {
+    /// A stopped host with an empty disk.
+    pub(super) fn new(number: u8, seed: u64, net: &Network, shared: &Rc<Shared>) -> Self {
+        let ahead_ms = SeededRandom::new(seed ^ u64::from(number)).below(5000);
+        Self {
+            number,
+            seed,
+            net: net.clone(),
+            clock: HostClock::new(net.clone(), Duration::from_millis(ahead_ms)),
+            disk: RefCell::default(),
+            disk_number: Cell::new(number.into()),
+            name: RefCell::new(format!("n{number}")),
+            shared: RefCell::new(Rc::clone(shared)),
+            may_fail: Cell::new(false),
+            failure: RefCell::default(),
+            has_lock_holder: Cell::new(false),
+            settings: RefCell::default(),
+            starts: Cell::new(0),
+            node: RefCell::default(),
+            inspector: RefCell::default(),
+            requests: RefCell::default(),
+            running: Cell::new(false),
+        }
+    }
+
+    pub(super) fn disk(&self) -> MemoryDisk {
+        self.disk.borrow().clone()
+    }
+
+    /// Number of the timeline that it belongs to.
+    pub(super) fn timeline(&self) -> usize {
+        self.shared.borrow().timeline
+    }
+
+    /// Whether its agent has exited with an error, and the rest of its software still runs.
+    pub(super) fn has_failed(&self) -> bool {
+        self.running.get() && self.failure.borrow().is_some()
+    }
+
+    fn net(&self, process: Process) -> Arc<SimNet> {
+        Arc::new(SimNet {
+            network: self.net.clone(),
+            host: ip(self.number),
+            process,
+        })
+    }
+
+    fn config(&self) -> Config {
+        let settings = self.settings.borrow();
+        // With one datacenter the WAN pool would only duplicate the LAN pool.
+        let ports = match settings.contains("\"ports\"") {
+            true => "",
+            false => r#""ports": {"serf_wan": -1}, "#,
+        };
+        let text = format!(
+            r#"{{"node_name": "{0}", "bind_addr": "{1}", "client_addr": "{1}", "data_dir": "/data",
+                "connect": {{"ca_config": {2}}}, {ports}{settings}}}"#,
+            self.name.borrow(),
+            ip(self.number),
+            serde_json::json!({"PrivateKey": CA_KEY, "RootCert": CA_ROOT}),
+        );
+        let file = SourceFile {
+            name: "simulated.json".to_owned(),
+            format: Format::Json,
+            text,
+        };
+        let machine = Machine {
+            hostname: format!("n{}", self.number),
+            private_ipv4: Vec::new(),
+            public_ipv6: Vec::new(),
+            network: Default::default(),
+            temporary_dir: PathBuf::from("/tmp"),
+        };
+        config::load(&[file], &FlagSettings::default(), &machine)
+            .expect("the scenario's settings are valid")
+            .config
+    }
+
+    /// Drops the node after it has stopped.
+    pub(super) fn clear_node(&self) {
+        self.shared.borrow().counter.forget(self.number);
+        self.node.borrow_mut().take();
+        self.inspector.borrow_mut().take();
+    }
+
+    /// Runs the software of the host: an agent, and clients that use it.
+    pub(super) async fn run(self: Rc<Self>) -> Result<(), Box<dyn Error>> {
+        if let Err(error) = self.run_agent().await {
+            self.failure.replace(Some(error.to_string()));
+            // The next step ends the process, which closes its sockets.
+            std::future::pending::<()>().await;
+        }
+        Ok(())
+    }
+
+    async fn run_agent(&self) -> Result<(), Box<dyn Error>> {
+        let shared = Rc::clone(&self.shared.borrow());
+        self.starts.set(self.starts.get() + 1);
+        let start = self.starts.get();
+        let seed = self.seed ^ (u64::from(self.number) << 32) ^ (start << 40);
+        let env = Env {
+            clock: Arc::new(self.clock.clone()),
+            net: self.net(Process::Agent),
+            disk: Arc::new(self.disk()),
+            random: Arc::new(SeededRandom::new(seed)),
+        };
+        spawn_local(self.clock.clone().run());
+        let config = self.config();
+        let node = node::start(env.clone(), config.clone(), Handle::current()).await?;
+        api::serve(&node, env, &config).await?;
+        let address = SocketAddr::new(ip(self.number), HTTP_PORT);
+        let client = Client::new(address, self.net(Process::Clients));
+        let mut phase = node.phase();
+        *self.node.borrow_mut() = Some(node.clone());
+        *self.inspector.borrow_mut() = node.inspector();
+        let name = format!("n{}.{start}", self.number);
+        clients::start(&client, &name, &shared, seed);
+        watchers::start(&client, self.number, &shared, seed);
+        if self.has_lock_holder.get() {
+            lock_holders::start(&client, name, &self.clock, &shared.lock, seed);
+        }
+        let (sender, mut requests) = unbounded_channel();
+        *self.requests.borrow_mut() = Some(sender);
+        loop {
+            match &*phase.borrow_and_update() {
+                Phase::Running | Phase::Leaving => {}
+                Phase::Left => break,
+                Phase::Failed(why) => return Err(why.clone().into()),
+            }
+            tokio::select! {
+                biased;
+                changed = phase.changed() => changed?,
+                Some(request) = requests.recv() => {
+                    spawn_local(handle_request(node.clone(), client.clone(), request, Rc::clone(&shared)));
+                }
+            }
+        }
+        self.clear_node();
+        self.running.set(false);
+        node.shutdown().await;
+        Ok(())
+    }
+}
+
+async fn handle_request(node: Node, api: Client, request: Request, shared: Rc<Shared>) {
+    match request {
+        Request::Join(address) => {
+            // The scenario waits for the result of the join, so a failure shows there.
+            let _ = node.join(&address).await;
+        }
+        Request::Leave => {
+            let _ = node.leave().await;
+        }
+        Request::Transfer(to) => {
+            // The transfer may fail. The checks are the same in both cases.
+            let _ = node.transfer_leader(to).await;
+        }
+        Request::Fill(number) => clients::fill(&api, number, &shared).await,
+        Request::Everything(answer) => {
+            let found = clients::all_entries(&node).await;
+            *answer.borrow_mut() = found;
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Safety rules 8 and 9: copies of data directories start on other addresses.
+//!
+//! Hosts 1 to 3 are the original's servers, 4 is its client, and the copy of host N runs on host N + 4.
+
+use std::time::Duration;
+
+use agent_env::{Keep, Random as _};
+
+use crate::cluster::{Backup, Cluster};
+use crate::scenarios::{CLIENT, SERVERS, formed_with_client, seconds, server_joining};
+
+const ORIGINALS: [u8; 4] = [1, 2, 3, 4];
+
+/// What both sides of a fork may report.
+const FORK_ALARMS: [&str; 2] = ["diverged_history", "duplicate_identity"];
+
+fn copy_of(host: u8) -> u8 {
+    host + 4
+}
+
+fn copies_of(hosts: &[u8]) -> Vec<u8> {
+    hosts.iter().map(|host| copy_of(*host)).collect()
+}
+
+/// Gives the hosts for copies the disks of `originals`. Returns the last log index on any of them.
+fn copy_disks(cluster: &mut Cluster<'_>, originals: &[u8]) -> u64 {
+    let backups: Vec<Backup> = originals.iter().map(|of| cluster.back_up(*of)).collect();
+    for (original, backup) in originals.iter().zip(&backups) {
+        cluster.restore(copy_of(*original), backup);
+    }
+    let indexes = backups.iter().map(|backup| backup.last_index);
+    indexes.max().unwrap_or(0)
+}
+
+/// Waits until the servers of a fork and of the original report each other. A join brings them together, because
+/// neither needs to remember the other's addresses.
+fn meet(cluster: &mut Cluster<'_>, originals: &[u8], copies: &[u8]) {
+    cluster.net.heal_all();
+    cluster.run_up_to(seconds(1));
+    let (original, copy) = (
+        cluster.choose(1, originals).0[0],
+        cluster.choose(1, copies).0[0],
+    );
+    match cluster.one_in(2) {
+        true => cluster.join(copy, original),
+        false => cluster.join(original, copy),
+    }
+    cluster.wait_for_alarm(originals, &FORK_ALARMS);
+    cluster.wait_for_alarm(copies, &FORK_ALARMS);
+}
+
+/// Copies of one, two or all servers, and of the client, start while the original runs. They refuse to start, and the
+/// original keeps its members.
+pub(crate) fn copy_beside_original(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 8);
+    let (mut copied, _) = cluster.choose(1 + cluster.random.below(3) as usize, &SERVERS);
+    let server = server_joining(&copies_of(&copied));
+    if cluster.one_in(2) {
+        copied.push(4);
+    }
+    copy_disks(&mut cluster, &copied);
+    cluster.run_up_to(Duration::from_millis(500));
+    let (copies, is_renamed) = (copies_of(&copied), cluster.one_in(3));
+    for copy in &copies {
+        if is_renamed {
+            cluster.rename(*copy, format!("copy-{copy}"));
+        }
+        cluster.allow_failure(*copy, true);
+        cluster.start(*copy, if *copy == copy_of(4) { CLIENT } else { &server });
+    }
+    cluster.run_without(seconds(1), &ORIGINALS, &copies);
+    for copy in copies {
+        let failure = cluster.failure(copy);
+        assert!(
+            failure.as_ref().is_some_and(|why| why.contains("copy")),
+            "the copy n{copy} is not refused: {failure:?}"
+        );
+    }
+    cluster.allow_alarm("duplicate_identity");
+    cluster.wait_for_voters(&SERVERS);
+    cluster.finish(&SERVERS)
+}
+
+/// Copies of two or all servers start where they cannot reach the original, and accept writes. Then the network joins
+/// them. The original keeps its members, the two histories exchange nothing, and both sides raise an alarm.
+pub(crate) fn copy_cut_off(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 7);
+    let (copied, _) = cluster.choose(2 + cluster.random.below(2) as usize, &SERVERS);
+    let (inherited, copies) = (copy_disks(&mut cluster, &copied), copies_of(&copied));
+    cluster.fork(&copies, inherited);
+    cluster.partition(&ORIGINALS, &copies);
+    if cluster.one_in(2) {
+        // Both sides then have a leader in the same term.
+        cluster.transfer(1);
+    }
+    for copy in &copies {
+        cluster.start(*copy, &server_joining(&copies));
+    }
+    cluster.wait_for_writes(copies[0]);
+    meet(&mut cluster, &SERVERS, &copies);
+    cluster.run_without(seconds(2), &ORIGINALS, &copies);
+    cluster.wait_for_writes(1);
+    cluster.check_timeline(&copies);
+    cluster.finish(&SERVERS)
+}
+
+/// A second process with the identity of a server or of the client starts while it cannot reach the first one, but
+/// perhaps the other members. It never takes the place of the first one.
+pub(crate) fn second_process(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 8);
+    let (copied, others) = cluster.choose(1, &ORIGINALS);
+    let copy = copy_of(copied[0]);
+    copy_disks(&mut cluster, &copied);
+    cluster.partition(&copied, &[copy]);
+    if cluster.one_in(2) {
+        cluster.partition(&others, &[copy]);
+    }
+    cluster.allow_failure(copy, true);
+    match copied[0] {
+        4 => cluster.start(copy, CLIENT),
+        _ => cluster.start(copy, &server_joining(&SERVERS)),
+    }
+    cluster.wait_until("the copy has started or is refused", |cluster| {
+        match cluster.is_up(copy) || !cluster.is_running(copy) {
+            true => Ok(()),
+            false => Err("it still starts".to_owned()),
+        }
+    });
+    cluster.run_without(seconds(2), &ORIGINALS, &[copy]);
+    cluster.net.heal_all();
+    cluster.run_without(seconds(2), &ORIGINALS, &[copy]);
+    cluster.wait_for_alarm(&[&ORIGINALS[..], &[copy]].concat(), &["duplicate_identity"]);
+    cluster.crash(copy, Keep::Everything);
+    cluster.wait_for_voters(&SERVERS);
+    cluster.finish(&SERVERS)
+}
+
+/// One, two or all servers stop, and their copies take over, which is a move to other addresses. Then the originals
+/// return. The copies keep their place, and no write is lost.
+pub(crate) fn original_returns(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 7);
+    let (moved, stayed) = cluster.choose(1 + cluster.random.below(3) as usize, &SERVERS);
+    let inherited = copy_disks(&mut cluster, &moved);
+    let servers = [copies_of(&moved), stayed].concat();
+    let members = [&servers[..], &[4]].concat();
+    // Without power, the old addresses are silent. Otherwise they refuse connections.
+    let keep = match cluster.one_in(2) {
+        true => Keep::Nothing,
+        false => Keep::Everything,
+    };
+    for original in &moved {
+        cluster.crash(*original, keep);
+    }
+    for copy in copies_of(&moved) {
+        cluster.start(copy, &server_joining(&servers));
+    }
+    cluster.wait_for_voters(&servers);
+    cluster.wait_until("the old addresses are forgotten", |cluster| {
+        cluster.check_unknown(&members, &moved)
+    });
+    cluster.wait_for_writes(servers[0]);
+    // All three know only each other, so they cannot tell that they were replaced.
+    let is_fork = moved.len() == SERVERS.len();
+    if is_fork {
+        cluster.fork(&moved, inherited);
+        cluster.partition(&moved, &members);
+    }
+    for original in &moved {
+        cluster.allow_failure(*original, !is_fork);
+        cluster.restart(*original);
+    }
+    if is_fork {
+        cluster.wait_for_writes(moved[0]);
+        meet(&mut cluster, &servers, &moved);
+    }
+    cluster.run_without(seconds(3), &members, &moved);
+    cluster.allow_alarm("duplicate_identity");
+    for original in &moved {
+        cluster.crash(*original, Keep::Everything);
+    }
+    cluster.wait_for_voters(&servers);
+    cluster.finish(&servers)
+}

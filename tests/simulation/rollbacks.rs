@@ -1,0 +1,188 @@
+//! Safety rule 9: servers return with an earlier state of their disks, or after the others were recovered without them.
+
+use std::time::Duration;
+
+use agent_env::{Keep, Random as _};
+
+use crate::cluster::{Backup, Cluster};
+use crate::scenarios::{SERVERS, formed_with_client, seconds};
+
+/// Backs up `servers`, and lets the cluster go on: sometimes into another term, whose votes the backups lack.
+fn back_up_and_go_on(cluster: &mut Cluster<'_>, servers: &[u8]) -> Vec<Backup> {
+    let mut backups = Vec::new();
+    for server in servers {
+        backups.push(cluster.back_up(*server));
+        cluster.run_up_to(Duration::from_millis(100));
+    }
+    if cluster.one_in(2) {
+        cluster.transfer(1);
+        cluster.run(Duration::from_millis(200));
+    }
+    cluster.wait_for_writes(1);
+    cluster.run_up_to(Duration::from_millis(500));
+    backups
+}
+
+/// Stops `servers` and puts their backups back.
+fn roll_back(cluster: &mut Cluster<'_>, servers: &[u8], backups: &[Backup]) {
+    for (server, backup) in servers.iter().zip(backups) {
+        cluster.crash(*server, Keep::Everything);
+        cluster.restore(*server, backup);
+    }
+}
+
+fn restart_all(cluster: &mut Cluster<'_>, hosts: &[u8]) {
+    for host in hosts {
+        cluster.restart(*host);
+        cluster.run_up_to(Duration::from_millis(200));
+    }
+}
+
+fn last_index(backups: &[Backup]) -> u64 {
+    let indexes = backups.iter().map(|backup| backup.last_index);
+    indexes.max().unwrap_or(0)
+}
+
+/// Waits for a moment at which `server` has every committed entry. What exists only on lost disks is lost in any case.
+fn wait_until_complete(cluster: &mut Cluster<'_>, server: u8) {
+    cluster.wait_until("it has every committed entry", |cluster| {
+        let last = cluster.server_info(server).map(|info| info.last_index);
+        match last >= Some(cluster.committed()) {
+            true => Ok(()),
+            false => Err(format!("n{server} ends at {last:?}")),
+        }
+    });
+}
+
+/// Waits until both sides of a fork report it, once they can reach each other, and lets them stay in contact.
+fn meet(cluster: &mut Cluster<'_>, these: &[u8], those: &[u8]) {
+    cluster.net.heal_all();
+    cluster.wait_for_alarm(these, &["diverged_history"]);
+    cluster.wait_for_alarm(those, &["diverged_history"]);
+    cluster.run(seconds(2));
+}
+
+/// One disk is rolled back, the leader's or a follower's. The server catches up, so that it can replace another one in
+/// the quorum.
+pub(crate) fn rolled_back_server(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    let backups = back_up_and_go_on(&mut cluster, &SERVERS);
+    // Mostly a follower, of which the leader knows how far its log went.
+    let leader = cluster.leader().filter(|_| seed % 3 != 2);
+    let candidates: Vec<u8> = SERVERS.into_iter().filter(|s| Some(*s) != leader).collect();
+    let (rolled_back, _) = cluster.choose(1, &candidates);
+    let other = 1 + (rolled_back[0] + cluster.random.below(2) as u8) % 3;
+    let backup = &backups[usize::from(rolled_back[0]) - 1..];
+    roll_back(&mut cluster, &rolled_back, backup);
+    cluster.run_up_to(seconds(1));
+    let committed = cluster.committed();
+    cluster.restart(rolled_back[0]);
+    cluster.wait_until("the rolled-back server catches up", |cluster| match cluster
+        .server_info(rolled_back[0])
+    {
+        Some(info) if info.committed > committed => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    cluster.crash(other, Keep::Everything);
+    cluster.wait_for_writes(1);
+    cluster.restart(other);
+    cluster.wait_for_voters(&SERVERS);
+    cluster.finish(&SERVERS)
+}
+
+/// Two disks are rolled back while the third server is reachable. They do not elect each other, and no write is lost.
+pub(crate) fn rolled_back_majority(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    let (rolled_back, intact) = cluster.choose(2, &SERVERS);
+    let backups = back_up_and_go_on(&mut cluster, &rolled_back);
+    wait_until_complete(&mut cluster, intact[0]);
+    roll_back(&mut cluster, &rolled_back, &backups);
+    cluster.run_up_to(seconds(1));
+    restart_all(&mut cluster, &rolled_back);
+    cluster.wait_for_voters(&SERVERS);
+    cluster.wait_for_writes(1);
+    cluster.finish(&SERVERS)
+}
+
+/// Two disks are rolled back while the third server is cut off, so they begin another history. The third server keeps
+/// its own, and both sides raise an alarm.
+pub(crate) fn rolled_back_majority_cut_off(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    let (rolled_back, intact) = cluster.choose(2, &SERVERS);
+    let backups = back_up_and_go_on(&mut cluster, &rolled_back);
+    // A client has no history by which it could choose a side.
+    cluster.crash(4, Keep::Everything);
+    roll_back(&mut cluster, &rolled_back, &backups);
+    cluster.fork(&rolled_back, last_index(&backups));
+    cluster.partition(&rolled_back, &intact);
+    restart_all(&mut cluster, &rolled_back);
+    cluster.wait_for_writes(rolled_back[0]);
+    // The new history may be shorter or longer than the old one.
+    cluster.run_up_to(seconds(2));
+    meet(&mut cluster, &rolled_back, &intact);
+    cluster.check_minority(intact[0]);
+    cluster.finish(&rolled_back)
+}
+
+/// All disks are rolled back, to slightly different moments. No server can know that: the cluster goes on from there,
+/// without an alarm.
+pub(crate) fn rolled_back_cluster(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    let (servers, _) = cluster.choose(3, &SERVERS);
+    let backups = back_up_and_go_on(&mut cluster, &servers);
+    roll_back(&mut cluster, &servers, &backups);
+    // The client keeps its disk.
+    cluster.crash(4, Keep::Everything);
+    cluster.fork(&[1, 2, 3, 4], last_index(&backups));
+    // At once: two servers that run without the third may begin another history than the one on its disk.
+    for host in 1..=4 {
+        cluster.restart(host);
+    }
+    cluster.wait_for_voters(&SERVERS);
+    cluster.wait_for_writes(1);
+    cluster.finish(&SERVERS)
+}
+
+/// Makes a running server the only voter with `peers.json`. It stays stopped.
+fn recover(cluster: &mut Cluster<'_>, survivor: u8) {
+    cluster.crash(survivor, Keep::Everything);
+    cluster.write_peers_json(survivor);
+}
+
+/// Two servers are lost, and the third is recovered with `peers.json`. The two return, and have a majority of the old
+/// configuration. They do not elect each other, but become voters of the recovered cluster.
+pub(crate) fn old_voters_return(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    let (lost, survivor) = cluster.choose(2, &SERVERS);
+    wait_until_complete(&mut cluster, survivor[0]);
+    for server in &lost {
+        cluster.crash(*server, Keep::Everything);
+    }
+    cluster.run(Duration::from_millis(100));
+    recover(&mut cluster, survivor[0]);
+    cluster.restart(survivor[0]);
+    cluster.wait_for_voters(&survivor);
+    cluster.wait_for_writes(survivor[0]);
+    restart_all(&mut cluster, &lost);
+    cluster.wait_for_voters(&SERVERS);
+    cluster.finish(&SERVERS)
+}
+
+/// A server is recovered with `peers.json` although the other two are only cut off, and go on. The two histories
+/// exchange nothing, and both sides raise an alarm.
+pub(crate) fn recovery_during_partition(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    let (others, survivor) = cluster.choose(2, &SERVERS);
+    // A client has no history by which it could choose a side.
+    cluster.crash(4, Keep::Everything);
+    cluster.partition(&others, &survivor);
+    let inherited = cluster.back_up(survivor[0]).last_index;
+    recover(&mut cluster, survivor[0]);
+    cluster.fork(&survivor, inherited);
+    cluster.restart(survivor[0]);
+    cluster.wait_for_writes(survivor[0]);
+    cluster.wait_for_writes(others[0]);
+    meet(&mut cluster, &others, &survivor);
+    cluster.check_timeline(&survivor);
+    cluster.finish(&others)
+}
