@@ -71,7 +71,7 @@ pub(crate) fn start(api: &Client, name: &str, shared: &Rc<Shared>, seed: u64) {
         Rc::clone(shared),
         SeededRandom::new(seed + 1),
     ));
-    spawn_local(check_cluster(
+    spawn_local(watch_cluster(
         api.clone(),
         name.to_owned(),
         Rc::clone(shared),
@@ -108,28 +108,37 @@ async fn write(api: Client, prefix: String, shared: Rc<Shared>, random: SeededRa
     }
 }
 
-/// Checks that the agent reads its own cluster: it must never show the key that names another timeline.
-async fn check_cluster(api: Client, name: String, shared: Rc<Shared>, random: SeededRandom) {
-    let marker = |timeline: usize| format!("{MARKERS}{timeline}");
-    let (own, inherited) = (marker(shared.timeline), shared.parent.map(marker));
+fn marker(timeline: usize) -> String {
+    format!("{MARKERS}{timeline}")
+}
+
+/// Writes the key that names the timeline, and calls [`check_cluster`] again and again.
+async fn watch_cluster(api: Client, name: String, shared: Rc<Shared>, random: SeededRandom) {
     loop {
         sleep(Duration::from_millis(50 + random.below(400))).await;
         if shared.stopped.get() {
             return;
         }
         if !shared.is_marked.get() {
-            let written = api.change(&own, Change::Put("", KvPut::default())).await;
+            let change = Change::Put("", KvPut::default());
+            let written = api.change(&marker(shared.timeline), change).await;
             if let WriteOutcome::Answered(true) = written {
                 shared.is_marked.set(true);
             }
         }
         let mode = [ReadMode::Default, ReadMode::Stale][random.below(2) as usize];
-        for found in api.keys(MARKERS, mode).await.unwrap_or_default() {
-            assert!(
-                found == own || Some(&found) == inherited.as_ref(),
-                "{name} of {own} reads another cluster: a {mode:?} read shows {found}"
-            );
-        }
+        check_cluster(&api, &name, &shared, mode).await;
+    }
+}
+
+/// Checks that the agent reads its own cluster: it must never show the key that names another timeline.
+pub(crate) async fn check_cluster(api: &Client, name: &str, shared: &Shared, mode: ReadMode) {
+    let (own, inherited) = (marker(shared.timeline), shared.parent.map(marker));
+    for found in api.keys(MARKERS, mode).await.unwrap_or_default() {
+        assert!(
+            found == own || Some(&found) == inherited.as_ref(),
+            "{name} of {own} reads another cluster: a {mode:?} read shows {found}"
+        );
     }
 }
 

@@ -266,7 +266,8 @@ impl Cluster<'_> {
         self.wait_until_within(RECOVERY_TIMEOUT, what, condition);
     }
 
-    fn wait_until_within(
+    /// Like [`Cluster::wait_until`], with another time limit.
+    pub(crate) fn wait_until_within(
         &mut self,
         limit: Duration,
         what: &str,

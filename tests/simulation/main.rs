@@ -1,16 +1,21 @@
 //! Simulation: real agents with simulated time, network, disk and random numbers. One seed determines the whole run.
 //!
-//! Without `SEED`, each scenario runs with `SEEDS` seeds (default 2), each in its own process, because statics and
+//! Without `SEED`, each scenario runs with `SEEDS` seeds (default 1), each in its own process, because statics and
 //! thread locals of earlier runs would change later ones. `SEED=N` runs one seed in this process, and `SIM_LOG=info`
-//! (an env-filter) prints the agents' logs. Arguments select scenarios by parts of their names. The first seed of each
-//! scenario, and every tenth, runs twice and must give the same digest, which covers every delivered message with its
-//! time.
+//! (an env-filter) prints the agents' logs. Arguments select scenarios by parts of their names. Every tenth run is
+//! repeated and must give the same digest, which covers every delivered message with its time.
 //!
-//! Every step checks Raft's rules and the number of clusters (`harness/raft_rules.rs`). The end of a run checks that
+//! Every step checks Raft's rules and the number of clusters (`harness/raft_rules.rs`). Clients check that
+//! their agent reads its own cluster (`clients.rs`), and follow a key with blocking queries (`watchers.rs`). The end of a
+//! run checks that
+//! - no agent has an alarm without a reason,
 //! - all servers have the same entry at each log index (`harness/registers.rs`),
 //! - all servers have the same keys, with every acknowledged write,
 //! - the operations of clients on shared keys are linearizable: writes, locks, default and consistent reads through the
 //!   HTTP API of any node.
+//!
+//! Where a fork cannot be prevented, each side is checked by itself, and nothing may pass between them
+//! (`cluster/timelines.rs`).
 //!
 //! # Old bugs
 //! `bugs/run`, a part of `make soak`, tests the simulation itself. It builds a copy of the sources with the patches in

@@ -14,6 +14,12 @@ pub(crate) fn server_turns_client(seed: u64) -> u64 {
     cluster.crash(turned[0], Keep::Everything);
     cluster.run_up_to(seconds(1));
     cluster.start(turned[0], CLIENT);
+    cluster.wait_until_within(seconds(15), "the client is no voter any more", |cluster| {
+        match cluster.server_info(others[0]) {
+            Some(info) if info.voters == others.len() => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
     cluster.wait_for_voters(&others);
     cluster.wait_for_writes(1);
     cluster.crash(turned[0], Keep::Everything);

@@ -112,6 +112,10 @@ pub(crate) fn rolled_back_majority_cut_off(seed: u64) -> u64 {
     let backups = back_up_and_go_on(&mut cluster, &rolled_back);
     // A client has no history by which it could choose a side.
     cluster.crash(4, Keep::Everything);
+    // Until the third server has noticed the fork, it forwards requests to the one that it knows as the leader.
+    cluster.shared.stopped.set(true);
+    cluster.shared.counter.stopped.set(true);
+    cluster.run(Duration::from_millis(500));
     roll_back(&mut cluster, &rolled_back, &backups);
     cluster.fork(&rolled_back, last_index(&backups));
     cluster.partition(&rolled_back, &intact);

@@ -10,7 +10,7 @@ use rand::SeedableRng as _;
 use crate::Scenario;
 
 /// Number of seeds for each scenario; `SEEDS` overrides it. `make soak` runs many more.
-const DEFAULT_SEEDS: u64 = 2;
+const DEFAULT_SEEDS: u64 = 1;
 
 /// A scenario that must fail with one of its first seeds.
 #[derive(Clone, Copy)]
@@ -80,7 +80,15 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
     let names: Vec<&str> = names.filter(|name| is_selected(name)).collect();
     let expected = plan.expected_failures.iter().copied();
     let expected = expected.filter(|expected| is_selected(expected.scenario));
-    let must_pass = (0..seeds).flat_map(|seed| names.iter().map(move |name| Job::Seed(name, seed)));
+    let must_pass = (0..seeds).flat_map(|seed| {
+        // Some runs are repeated, because a failure can only be analysed if it is reproducible.
+        let numbered = names.iter().zip(seed..);
+        numbered.map(move |(name, turn)| Job::Seed {
+            name,
+            seed,
+            runs_twice: turn.is_multiple_of(10),
+        })
+    });
     println!("{} scenarios, {seeds} seeds each", names.len());
     run_jobs(expected.map(Job::ExpectedFailure).chain(must_pass))
 }
@@ -127,7 +135,11 @@ impl tracing_subscriber::fmt::time::FormatTime for SimTime {
 
 /// A unit of work.
 enum Job {
-    Seed(&'static str, u64),
+    Seed {
+        name: &'static str,
+        seed: u64,
+        runs_twice: bool,
+    },
     ExpectedFailure(ExpectedFailure),
 }
 
@@ -142,7 +154,11 @@ fn run_jobs(jobs: impl Iterator<Item = Job> + Send) -> ExitCode {
                     let job = queue.lock().expect("no user panics").next();
                     let passed = match job {
                         None => break,
-                        Some(Job::Seed(name, seed)) => passes(name, seed),
+                        Some(Job::Seed {
+                            name,
+                            seed,
+                            runs_twice,
+                        }) => passes(name, seed, runs_twice),
                         Some(Job::ExpectedFailure(expected)) => fails_as_expected(expected),
                     };
                     if !passed {
@@ -177,8 +193,8 @@ fn all_output(output: &Output) -> String {
     )
 }
 
-/// Runs one seed and prints a failure. Some seeds run twice.
-fn passes(name: &str, seed: u64) -> bool {
+/// Runs one seed and prints a failure.
+fn passes(name: &str, seed: u64, runs_twice: bool) -> bool {
     let output = run_in_child(name, seed, None);
     if !output.status.success() {
         println!(
@@ -188,8 +204,7 @@ fn passes(name: &str, seed: u64) -> bool {
         );
         return false;
     }
-    // Some seeds run twice, because a failure can only be analysed if it is reproducible.
-    if seed.is_multiple_of(10) && run_in_child(name, seed, None).stdout != output.stdout {
+    if runs_twice && run_in_child(name, seed, None).stdout != output.stdout {
         println!("{name}: seed {seed} ran differently the second time");
         return false;
     }

@@ -226,8 +226,10 @@ impl Cluster<'_> {
         registers.check();
     }
 
-    /// Checks a server that has no quorum: it has no write of another timeline.
+    /// Checks a server that has no quorum: it has no write of another timeline, and forwards no read to it.
     pub(crate) fn check_minority(&mut self, server: u8) {
+        self.send_request(server, Request::CheckCluster);
+        self.run(Duration::from_millis(300));
         let answer: Rc<RefCell<Vec<KvEntry>>> = Rc::default();
         self.wait_until("it answers a stale read", |cluster| {
             cluster.send_request(server, Request::Everything(Rc::clone(&answer)));

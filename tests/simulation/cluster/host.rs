@@ -19,7 +19,7 @@ use tokio::task::spawn_local;
 use uuid::Uuid;
 
 use super::ip;
-use crate::api::{self, Client};
+use crate::api::{self, Client, ReadMode};
 use crate::clients::{self, Shared};
 use crate::host_clock::HostClock;
 use crate::net::{Network, Process, SimNet};
@@ -66,6 +66,8 @@ pub(super) enum Request {
     Transfer(Option<Uuid>),
     /// Write this many keys at once.
     Fill(u64),
+    /// Check with one default read that the agent uses its own cluster.
+    CheckCluster,
     /// Read all keys of the node into the cell.
     Everything(Rc<RefCell<Vec<KvEntry>>>),
 }
@@ -237,6 +239,10 @@ async fn handle_request(node: Node, api: Client, request: Request, shared: Rc<Sh
             let _ = node.transfer_leader(to).await;
         }
         Request::Fill(number) => clients::fill(&api, number, &shared).await,
+        Request::CheckCluster => {
+            let name = &node.config().node_name;
+            clients::check_cluster(&api, name, &shared, ReadMode::Default).await;
+        }
         Request::Everything(answer) => {
             let found = clients::all_entries(&node).await;
             *answer.borrow_mut() = found;
