@@ -151,6 +151,72 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         message: "changed leader or term",
         seeds: 3,
     },
+    ExpectedFailure {
+        scenario: "copy_beside_original",
+        bug: Some("no_probe"),
+        message: "a stranger is admitted",
+        seeds: 3,
+    },
+    ExpectedFailure {
+        scenario: "second_process",
+        bug: Some("no_probe"),
+        message: "a stranger is admitted",
+        seeds: 6,
+    },
+    ExpectedFailure {
+        scenario: "rolled_back_majority_cut_off",
+        bug: Some("no_epochs"),
+        message: "two histories mix",
+        seeds: 3,
+    },
+    ExpectedFailure {
+        scenario: "rolled_back_majority",
+        bug: Some("no_floor"),
+        message: "without committed entry",
+        seeds: 12,
+    },
+    ExpectedFailure {
+        scenario: "old_voters_return",
+        bug: Some("no_floor"),
+        message: "is not linearizable",
+        seeds: 12,
+    },
+    ExpectedFailure {
+        scenario: "rolled_back_server",
+        bug: Some("no_reversion"),
+        message: "follower log reversion is not allowed",
+        seeds: 3,
+    },
+    ExpectedFailure {
+        scenario: "wrong_join",
+        bug: Some("no_affiliation"),
+        message: "a stranger is admitted",
+        seeds: 3,
+    },
+    ExpectedFailure {
+        scenario: "address_reuse",
+        bug: Some("no_affiliation"),
+        message: "a stranger is admitted",
+        seeds: 3,
+    },
+    ExpectedFailure {
+        scenario: "server_turns_client",
+        bug: Some("client_votes"),
+        message: "the client is no voter any more",
+        seeds: 1,
+    },
+    ExpectedFailure {
+        scenario: "exhausted_descriptors",
+        bug: Some("fatal_shortage"),
+        message: "Too many open files",
+        seeds: 3,
+    },
+    ExpectedFailure {
+        scenario: "rolled_back_server",
+        bug: Some("lost_wakeup"),
+        message: "sleeps through a change",
+        seeds: 1,
+    },
 ];
 
 fn main() -> ExitCode {

@@ -97,8 +97,16 @@ pub(crate) fn rolled_back_majority(seed: u64) -> u64 {
     let backups = back_up_and_go_on(&mut cluster, &rolled_back);
     wait_until_complete(&mut cluster, intact[0]);
     roll_back(&mut cluster, &rolled_back, &backups);
-    cluster.run_up_to(seconds(1));
-    restart_all(&mut cluster, &rolled_back);
+    if seed % 3 == 2 {
+        cluster.run_up_to(seconds(1));
+        restart_all(&mut cluster, &rolled_back);
+    } else {
+        // All start at once, so the intact server has no head start in the election.
+        cluster.crash(intact[0], Keep::Everything);
+        for server in SERVERS {
+            cluster.restart(server);
+        }
+    }
     cluster.wait_for_voters(&SERVERS);
     cluster.wait_for_writes(1);
     cluster.finish(&SERVERS)

@@ -227,12 +227,12 @@ fn fails_as_expected(expected: ExpectedFailure) -> bool {
         }
         let output_text = all_output(&output);
         if output_text.contains(message) {
-            println!("{name}: found by seed {seed}");
+            println!("{name}: found by seed {seed} of {scenario}");
             return true;
         }
         println!("{output_text}{name}: seed {seed} FAILED, but not because {message:?}");
         return false;
     }
-    println!("{name}: NOT FOUND by {seeds} seeds");
+    println!("{name}: NOT FOUND by {seeds} seeds of {scenario}");
     false
 }
