@@ -105,7 +105,9 @@ impl Node {
             Err(error) => return Response(Err(error)),
         };
         let applied = server.shared.changed(&Query::Noop, index.saturating_sub(1));
-        if Box::pin(timeout(CATCH_UP, applied)).await.is_err() {
+        let _ = Box::pin(timeout(CATCH_UP, applied)).await;
+        // The wait also ends when a snapshot is installed, which may be older than the index.
+        if server.shared.load().last_index() < index {
             return Box::pin(self.forward_read(query, options, until)).await;
         }
         if let Err(error) = server.wait(&self.caller, query, options, until).await {
