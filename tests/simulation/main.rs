@@ -173,7 +173,7 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         scenario: "rolled_back_majority",
         bug: Some("no_floor"),
         message: "without committed entry",
-        seeds: 12,
+        seeds: 24,
     },
     ExpectedFailure {
         scenario: "old_voters_return",
@@ -216,6 +216,12 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         bug: Some("lost_wakeup"),
         message: "sleeps through a change",
         seeds: 1,
+    },
+    ExpectedFailure {
+        scenario: "old_voters_return",
+        bug: Some("stale_snapshot_read"),
+        message: "is not linearizable",
+        seeds: 12,
     },
 ];
 
