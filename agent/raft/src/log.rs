@@ -439,7 +439,11 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start, end, READ_BYTES)
+        let entries = self.read(start, end, READ_BYTES)?;
+        // After a follower's log has gone back, openraft may purge what a stream still reads. It copes with no entries,
+        // but would send later ones as if they followed `start`.
+        let has_start = entries.first().is_some_and(|of| of.log_id.index == start);
+        Ok(if has_start { entries } else { Vec::new() })
     }
 
     /// The last log id of each term in `range`, from memory.
