@@ -176,12 +176,6 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         seeds: 24,
     },
     ExpectedFailure {
-        scenario: "old_voters_return",
-        bug: Some("no_floor"),
-        message: "is not linearizable",
-        seeds: 12,
-    },
-    ExpectedFailure {
         scenario: "rolled_back_server",
         bug: Some("no_reversion"),
         message: "follower log reversion is not allowed",

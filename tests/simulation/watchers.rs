@@ -1,7 +1,8 @@
 //! Clients that follow a counter with blocking queries, in every read mode.
 //!
-//! Index and value must never go back. The counter is raised only after every watcher has seen its value, and no query
-//! times out. So a watcher that sleeps through a change stops the counter, which the end of the run notices.
+//! Index and value must never go back, unless a query is stale. The counter is raised only after every watcher has seen
+//! its value, and no query times out. So a watcher that sleeps through a change stops the counter, which the end of the
+//! run notices.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -78,6 +79,10 @@ async fn watch(api: Client, host: u8, shared: Rc<Shared>, random: SeededRandom) 
             continue;
         };
         let found = version(&answer);
+        // A server that is behind may answer a stale query with what it has.
+        if mode == ReadMode::Stale && answer.index < index {
+            continue;
+        }
         assert!(
             answer.index >= index && found >= last,
             "a {mode:?} blocking query on n{host} went back from index {index} with {last:?} to index {} with {found:?}",
