@@ -479,6 +479,8 @@ where
     let mut input = coalesce_commits(input);
     while let Some(request) = input.next().await {
         let term = request.vote.leader_id.term;
+        // The entries that follow are purged. openraft takes up its plan to send a snapshot only between streams.
+        let is_stuck = request.entries.is_empty() && request.leader_commit > request.prev_log_id;
         let rest = put_append(request, &mut frame)?;
         // Recorded before it is written, so that the reader waits for the response or notices that the connection
         // broke.
@@ -491,6 +493,9 @@ where
         write.write_all(&rest).await?;
         write.flush().await?;
         buffer::empty(&mut frame, KEPT_FRAME_BYTES);
+        if is_stuck {
+            break;
+        }
     }
     Ok(write)
 }
