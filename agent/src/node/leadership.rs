@@ -41,6 +41,7 @@ fn obstacle(
     status: &Status,
     members: &[Arc<Member>],
     ineligible: Option<Ineligible>,
+    blocked: &BTreeSet<RaftId>,
 ) -> Option<Obstacle> {
     let alive = members
         .iter()
@@ -50,6 +51,17 @@ fn obstacle(
         Some(peer) => format!("{} ({})", peer.name, peer.addr),
         None => id.to_string(),
     };
+    // Then this server falls behind, too, although the others may well have a leader.
+    if !blocked.is_empty() {
+        let names: Vec<String> = blocked.iter().map(describe).collect();
+        return Some(Obstacle {
+            what: format!(
+                "Servers that cannot connect to this one: {}.",
+                names.join(", ")
+            ),
+            remedy: "Open its server port (8300 by default) in the firewall, and check the address that it advertises.",
+        });
+    }
     let missing: Vec<String> = status.voters.difference(&alive).map(describe).collect();
     let missing = (!missing.is_empty())
         .then(|| format!("Voters that are not alive: {}.", missing.join(", ")));
@@ -96,7 +108,8 @@ impl Node {
         if consensus.has_active_leader() {
             return None;
         }
-        obstacle(&consensus.status(), &self.members(), consensus.ineligible())
+        let (ineligible, blocked) = (consensus.ineligible(), consensus.blocked_servers());
+        obstacle(&consensus.status(), &self.members(), ineligible, &blocked)
     }
 
     /// Runs for as long as the server does.
@@ -146,6 +159,17 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_behind_a_firewall_is_not_told_to_recover() {
+        let (status, behind) = (Status::of_leader(1, 1, 10), Some(Ineligible::Behind(11)));
+        let remedy = |blocked: &[RaftId]| {
+            let found = obstacle(&status, &[], behind, &blocked.iter().copied().collect());
+            found.unwrap().remedy
+        };
+        assert!(remedy(&[]).contains("peers.json"));
+        assert!(remedy(&[2]).starts_with("Open its server port"));
+    }
 
     #[test]
     fn leader_hands_over_only_if_a_quorum_cannot_connect_to_it() {
