@@ -47,8 +47,9 @@ impl Driver {
     /// The moves that must be probed before `theirs` is merged: the sender's, and in a join those of its pool.
     pub(super) fn moves_in(&self, kind: FrameKind, theirs: &Exchange) -> Vec<Move> {
         let sender = &theirs.hello.identity;
-        // A probe names the receiver as its sender. It must be answered at once.
-        if sender.id == self.settings.id {
+        // These are refused at once: a probe, which names the receiver as its sender, and another pool, in which a
+        // server rightly has a second address.
+        if sender.id == self.settings.id || theirs.hello.datacenter != self.settings.pool {
             return Vec::new();
         }
         let is_checked = |entry: &&Entry| match kind {
