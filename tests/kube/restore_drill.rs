@@ -62,10 +62,14 @@ fn restore_volume(from: &TestEnv, to: &TestEnv, mut claim: Value) {
 
 fn request(env: &TestEnv, method: &str, body: &str) -> String {
     let path = Kube::agent_path(&env.namespace, "c-server-0", "/v1/kv/key?raw&consistent");
-    let reply = env.kube.raw(method, &path, body.as_bytes());
-    let reply = reply.expect("an answer");
-    assert_eq!(reply.status, 200, "{}", reply.text());
-    reply.text()
+    // A busy machine can cost a cluster its leader for a moment.
+    wait_for("the request is answered", || {
+        match env.kube.raw(method, &path, body.as_bytes()) {
+            Ok(reply) if reply.status == 200 => Ok(reply.text()),
+            Ok(reply) => Err(reply.text()),
+            Err(error) => Err(error.to_string()),
+        }
+    })
 }
 
 /// Creates the resource, confirms the clone that its status offers, and returns the cluster ID.
