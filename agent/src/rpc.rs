@@ -217,6 +217,14 @@ impl Request {
     /// Method number of all these requests in the transport; the variant tells them apart.
     pub const METHOD: u8 = 0;
 
+    /// Whether the answer depends on the receiver's cluster. The other requests are for servers that may have none yet.
+    pub(crate) fn needs_cluster(&self) -> bool {
+        !matches!(
+            self,
+            Self::Promise(_) | Self::Release(_) | Self::Confirm(_) | Self::HasRoom
+        )
+    }
+
     /// Sends the request to the server at `address`.
     ///
     /// # Errors

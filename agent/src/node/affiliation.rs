@@ -14,6 +14,11 @@ use agent_gossip::{Gossip, Status};
 use agent_state::HistoryEvent;
 
 impl Node {
+    /// The cluster of this server's Raft data; `None` on a client.
+    pub(super) fn own_cluster(&self) -> Option<Uuid> {
+        self.inner.server.as_ref()?.consensus.identity().cluster()
+    }
+
     /// Makes connections to servers check their cluster.
     pub(super) fn check_clusters_of_servers(&self) {
         let lan = self.inner.gossip.clone();

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
 
 use super::Node;
 use super::certify::CertificateRequests;
@@ -21,7 +22,9 @@ use crate::rpc::{Request, Response};
 use crate::tls::{Peer, Tls};
 use agent_env::{BoxStream, Listener};
 use agent_raft::Service;
-use agent_raft::transport::{self, Handler, IncomingCall, Purpose, REPLACED_TIME_MAX};
+use agent_raft::transport::{
+    self, Handler, IDENTIFIED_SINCE, IncomingCall, Purpose, REPLACED_TIME_MAX,
+};
 use agent_types::ReportedErrors;
 
 /// Most open connections of clients without a certificate, which are unauthenticated, and the time limit of each.
@@ -109,6 +112,8 @@ struct Calls {
     node: Node,
     /// The other node's address.
     from: SocketAddr,
+    /// The cluster that this server had when the connection began. The other node has checked that one only.
+    named: Option<Uuid>,
 }
 
 impl Handler for Calls {
@@ -117,7 +122,7 @@ impl Handler for Calls {
             method,
             body,
             deadline,
-            ..
+            version,
         } = call;
         if method != Request::METHOD {
             return Err(transport::Error::Protocol(format!(
@@ -125,6 +130,10 @@ impl Handler for Calls {
             )));
         }
         let answered = match Request::decode(&body) {
+            // The sender tries again, on a connection whose start names the cluster.
+            Ok(request) if self.is_unchecked(version) && request.needs_cluster() => {
+                Response(Err(super::Error::NoLeader))
+            }
             Ok(request) => match self.answer(request, deadline).await {
                 Some(answered) => answered,
                 None => return Ok(None),
@@ -138,6 +147,24 @@ impl Handler for Calls {
 }
 
 impl Calls {
+    /// Whether this server belongs to a cluster by now that the other node could not check (safety rule 10).
+    fn is_unchecked(&self, version: u8) -> bool {
+        self.named.is_none() && version >= IDENTIFIED_SINCE && self.node.own_cluster().is_some()
+    }
+
+    /// Waits until [`Self::is_unchecked`].
+    async fn until_unchecked(self: Arc<Self>, version: u8) {
+        if let (None, Some(server)) = (self.named, &self.node.inner.server)
+            && version >= IDENTIFIED_SINCE
+        {
+            let mut cluster = server.consensus.identity().watch_cluster();
+            if cluster.wait_for(Option::is_some).await.is_ok() {
+                return;
+            }
+        }
+        pending().await
+    }
+
     /// The response; `None` after the deadline, when the sender has given up.
     async fn answer(&self, request: Request, deadline: Instant) -> Option<Response> {
         let inner = &self.node.inner;
@@ -192,6 +219,7 @@ pub(super) async fn serve(
         let calls = Arc::new(Calls {
             node: node.clone(),
             from,
+            named: node.own_cluster(),
         });
         let (service, dropped) = (service.clone(), dropped.clone());
         let (slot, port) = (port.begin_handshake().await, port.clone());
@@ -223,9 +251,7 @@ async fn connection(
             tls.report_expired(from, &from.to_string(), &e);
             transport::Error::Protocol(format!("no TLS handshake: {e}"))
         })?;
-        let server = calls.node.inner.server.as_ref();
-        let cluster = server.and_then(|server| server.consensus.identity().cluster());
-        let (connection, purpose) = transport::accept(stream, versions, cluster).await?;
+        let (connection, purpose) = transport::accept(stream, versions, calls.named).await?;
         Ok((connection, purpose, peer))
     };
     let (connection, purpose, peer) = tokio::time::timeout(handshake_timeout, slot.run(handshake))
@@ -248,8 +274,16 @@ async fn connection(
         return Ok(());
     }
     let outdated = settings.until_outdated(calls.clone(), peer, purpose);
+    let unchecked = calls.clone().until_unchecked(connection.version);
     match purpose {
         Purpose::Call => {
+            let outdated = async {
+                tokio::select! {
+                    biased;
+                    () = unchecked => {}
+                    () = outdated => {}
+                }
+            };
             // Aborted with this connection's task, because the node may shut down while a request waits.
             let serving = transport::serve(connection, calls.clone(), outdated);
             let serving = AbortOnDropHandle::new(requests.spawn(serving));
@@ -269,8 +303,12 @@ async fn connection(
             });
             let serving = transport::serve(connection, certificate_requests, pending());
             let serving = AbortOnDropHandle::new(requests.spawn(serving));
-            let served = tokio::time::timeout(CERTIFICATE_CONNECTION_TIME_MAX, serving).await;
-            served.map_or(Ok(()), |served| served.unwrap_or(Ok(())))
+            tokio::select! {
+                biased;
+                () = unchecked => Ok(()),
+                served = serving => served.unwrap_or(Ok(())),
+                () = tokio::time::sleep(CERTIFICATE_CONNECTION_TIME_MAX) => Ok(()),
+            }
         }
         Purpose::Raft => transport::serve(connection, service.clone(), outdated).await,
         Purpose::Greeting => service.serve_greeting(connection).await,

@@ -258,3 +258,41 @@ async fn no_leader_is_reported_without_a_quorum() {
         survivor.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_from_before_a_cluster_was_formed_does_not_reach_its_data() {
+    let fixture = Fixture::new();
+    let expect = r#", "bootstrap_expect": 2"#;
+    let a = fixture.start(1, expect).await;
+    let address = SocketAddr::new(fixture.address(1).parse().unwrap(), 8300);
+    let connect = async || {
+        let (purpose, versions) = (transport::Purpose::Call, Default::default());
+        let replaced = Default::default();
+        let caller =
+            transport::Caller::connect(&RealNet, address, purpose, &versions, HANG, replaced);
+        caller.await.unwrap()
+    };
+    let read = async |caller: &transport::Caller| {
+        let options = ReadOptions {
+            consistency: Consistency::Stale,
+            ..ReadOptions::default()
+        };
+        let request = crate::rpc::Request::Read(Query::KvGet { key: "k".into() }, options);
+        let deadline = tokio::time::Instant::now() + HANG;
+        let answer = caller.call(crate::rpc::Request::METHOD, request.encode(), deadline);
+        Response::decode(&answer.await.unwrap()).unwrap().0
+    };
+    let early = connect().await;
+    let b = fixture.start(2, expect).await;
+    b.join(&fixture.address(1)).await.unwrap();
+    voters(&a, 2).await;
+    put(&a, "k").await.unwrap();
+
+    let refused = read(&early).await;
+    assert!(matches!(refused, Err(Error::NoLeader)), "{refused:?}");
+    until("it is replaced", async || early.is_closed()).await;
+    assert!(read(&connect().await).await.is_ok());
+    for node in [a, b] {
+        node.shutdown().await;
+    }
+}
