@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 use crate::config::Bootstrap;
+use agent_gossip::affiliation::CLUSTER;
 use agent_gossip::{Member, Status};
 
 /// What a server knows when it decides whether to form a cluster.
@@ -85,7 +86,7 @@ pub(crate) fn decide(situation: &Situation<'_>) -> Decision {
     if let Some((cluster, seen_on)) = servers
         .iter()
         .filter(|m| m.id != situation.own)
-        .find_map(|m| cluster_of(m).map(|id| (id, m.name.clone())))
+        .find_map(|m| raft_cluster_of(m).map(|id| (id, m.name.clone())))
     {
         return Decision::ClusterExists { cluster, seen_on };
     }
@@ -136,9 +137,9 @@ fn expect(own: Uuid, expected: u32, servers: &[&Member]) -> Decision {
     }
 }
 
-/// Id of a member's cluster, from its gossip tag.
-pub(crate) fn cluster_of(member: &Member) -> Option<Uuid> {
-    member.tags.get("cluster").and_then(|id| id.parse().ok())
+/// The cluster of a server's Raft data, from its gossip tag.
+pub(crate) fn raft_cluster_of(member: &Member) -> Option<Uuid> {
+    member.tags.get(CLUSTER).and_then(|id| id.parse().ok())
 }
 
 impl std::fmt::Display for Reason {

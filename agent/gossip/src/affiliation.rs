@@ -26,7 +26,7 @@ pub fn cluster_of(tags: &Tags) -> Option<Uuid> {
 }
 
 /// Whether these are the tags of a server.
-pub(crate) fn is_server(tags: &Tags) -> bool {
+pub fn is_server(tags: &Tags) -> bool {
     tags.get("role") == Some("consul")
 }
 

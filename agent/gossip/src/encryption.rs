@@ -163,19 +163,15 @@ impl Sealer {
         settings: &Encryption,
     ) -> Result<Option<Self>, String> {
         let keys = match (&settings.file, &settings.key) {
-            (Some(file), configured_key) if env.disk.exists(file) => {
+            (Some(file), _) if env.disk.exists(file) => {
                 let read = env.disk.read(file).map_err(|error| error.to_string());
                 let keys = read.and_then(|bytes| Keyring::decode(&bytes));
-                let keys = keys.map_err(|error| {
+                keys.map_err(|error| {
                     format!(
                         "the keyring {} cannot be read: {error}; restore it, or remove it to start with the key of 'encrypt'",
                         file.display()
                     )
-                })?;
-                if configured_key.as_ref().is_some_and(|key| !keys.has(key)) {
-                    tracing::warn!(target: "agent", "the keyring {} exists and does not contain the key of 'encrypt', which is ignored", file.display());
-                }
-                keys
+                })?
             }
             (_, Some(key)) => Keyring::new(key.clone()),
             (_, None) => return Ok(None),
@@ -203,6 +199,16 @@ impl Sealer {
             format!("the keyring {file} cannot be written: {error}")
         })?;
         Ok(Some(sealer))
+    }
+
+    /// Warns if the keyring file does not contain the configured key.
+    pub(super) fn warn_about_ignored_key(&self, settings: &Encryption) {
+        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        if let (Some(file), Some(key)) = (&settings.file, &settings.key)
+            && !ring.keys.has(key)
+        {
+            tracing::warn!(target: "agent", "the keyring {} exists and does not contain the key of 'encrypt', which is ignored", file.display());
+        }
     }
 
     fn save_keys(&self, keys: &Keyring) -> io::Result<()> {

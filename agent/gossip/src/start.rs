@@ -33,6 +33,9 @@ pub async fn start(env: Env, mut settings: Settings) -> Result<Gossip, StartErro
         source,
     };
     let sealer = Sealer::of(&env, &settings)?;
+    if let (Some(sealer), Some(encryption)) = (&sealer, &settings.encryption) {
+        sealer.warn_about_ignored_key(encryption);
+    }
     let (listener, socket, bound) = bind(&env, settings.bind).await?;
     settings.bind = bound;
     if settings.advertise.port() == 0 {

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::all_servers_support;
 use super::peers::{Change, RemovalReason};
-use crate::bootstrap::cluster_of;
+use crate::bootstrap::raft_cluster_of;
 use agent_gossip::Member;
 use agent_raft::{PeerNode, RaftId, Status};
 use agent_state::{HistoryEntry, HistoryEvent, Query, Store};
@@ -313,7 +313,7 @@ impl Observed<'_> {
         }
         let has_flag = |member: &Arc<Member>| {
             member.tags.contains_key("bootstrap")
-                && cluster_of(member).is_none_or(|cluster| cluster == self.cluster)
+                && raft_cluster_of(member).is_none_or(|cluster| cluster == self.cluster)
         };
         // After a restart, gossip finds the other servers one after another.
         let is_known_without_flag = |peer: &PeerNode| {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use uuid::Uuid;
 
-use crate::bootstrap::cluster_of;
+use crate::bootstrap::raft_cluster_of;
 use agent_gossip::{Member, Status};
 use agent_raft::{PeerNode, RaftId};
 use agent_state::Autopilot;
@@ -153,7 +153,7 @@ fn server<'a>(member: &'a Member, datacenter: &str) -> Option<Server<'a>> {
             name: member.name.clone(),
             addr: server_addr(member)?,
         },
-        cluster: cluster_of(member),
+        cluster: raft_cluster_of(member),
         member,
     })
 }

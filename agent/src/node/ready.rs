@@ -2,6 +2,7 @@
 
 use super::{Node, Phase, Server};
 use crate::leader::peers::server_addr;
+use agent_types::readiness::{LEAVING, NO_LEADER, NOT_A_VOTER, NOT_APPLIED};
 
 /// Most committed entries that a ready server has not applied yet: more than a busy server ever queues, and applied
 /// within milliseconds.
@@ -11,7 +12,7 @@ const PENDING_MAX: u64 = 1024;
 pub(super) fn not_ready(node: &Node) -> Option<String> {
     match &*node.inner.phase.borrow() {
         Phase::Running => {}
-        Phase::Leaving | Phase::Left => return Some("leaving".to_owned()),
+        Phase::Leaving | Phase::Left => return Some(LEAVING.to_owned()),
         Phase::Failed(why) => return Some(why.clone()),
     }
     match &node.inner.server {
@@ -40,10 +41,10 @@ fn server_not_ready(server: &Server) -> Option<String> {
     }
     let status = server.consensus.status();
     if !status.steady_voters.contains(&status.id) {
-        return Some("not a voter".to_owned());
+        return Some(NOT_A_VOTER.to_owned());
     }
     if status.leader.is_none() {
-        return Some("no leader is known".to_owned());
+        return Some(NO_LEADER.to_owned());
     }
     if !server.consensus.has_active_leader() {
         let lost = if status.is_leader() {
@@ -66,5 +67,5 @@ fn server_not_ready(server: &Server) -> Option<String> {
 /// Why a server lags too far behind the committed index. Entries that it has not received yet count too.
 fn behind(committed: u64, applied: u64) -> Option<String> {
     let pending = committed.saturating_sub(applied);
-    (pending > PENDING_MAX).then(|| format!("{pending} committed entries are not applied yet"))
+    (pending > PENDING_MAX).then(|| format!("{pending} committed entries are {NOT_APPLIED}"))
 }

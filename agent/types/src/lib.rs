@@ -12,6 +12,7 @@ pub mod go_hash;
 mod gossip_key;
 pub mod live_keys;
 pub mod name;
+pub mod readiness;
 mod reported_errors;
 mod secret;
 

@@ -1,16 +1,9 @@
 //! What the servers say about their own health and that of each other: readiness and alarms.
 
 use agent_types::alarm::{Alarm, AlarmKind};
+use agent_types::readiness::is_transient;
 
 use super::{ClusterState, Slot};
-
-/// Parts of the reasons for which a server is not ready during an ordinary change, while writes go on.
-const TRANSIENT: [&str; 4] = [
-    "leaving",
-    "not a voter",
-    "no leader is known",
-    "not applied yet",
-];
 
 /// An alarm that a server has raised.
 #[derive(Debug, Clone, Copy)]
@@ -35,8 +28,7 @@ impl<'a> ClusterState<'a> {
 
     /// As [`Self::unfit`], but not for what happens in every planned restart.
     pub fn impaired(&self, slot: &Slot) -> Option<&'a str> {
-        let lasts = |why: &&str| !TRANSIENT.iter().any(|part| why.contains(part));
-        let own = self.unfit(slot).filter(lasts);
+        let own = self.unfit(slot).filter(|why| !is_transient(why));
         own.or_else(|| self.unhealthy(slot))
     }
 

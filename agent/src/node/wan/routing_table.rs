@@ -10,6 +10,7 @@ use uuid::Uuid;
 use crate::leader::peers::server_addr;
 use crate::rpc::{Datacenter, Error};
 use agent_env::Random;
+use agent_gossip::affiliation::is_server;
 use agent_gossip::{Member, Status};
 use agent_types::coordinate::Coordinate;
 
@@ -34,16 +35,12 @@ pub(in crate::node) fn wan_name(node: &str, datacenter: &str) -> String {
     format!("{node}.{datacenter}")
 }
 
-fn is_server(member: &Member) -> bool {
-    member.tags.get("role").is_some_and(|role| role == "consul")
-}
-
 impl RoutingTable {
     /// Builds the table from the members of the WAN pool.
     pub(in crate::node) fn of(members: &[Arc<Member>]) -> Self {
         let mut table: BTreeMap<String, Vec<WanServer>> = BTreeMap::new();
         for member in members {
-            let known = is_server(member) && member.status != Status::Left;
+            let known = is_server(&member.tags) && member.status != Status::Left;
             let (Some(datacenter), Some(address)) = (member.tags.get("dc"), server_addr(member))
             else {
                 continue;
@@ -154,7 +151,7 @@ pub(in crate::node) fn missing_from_wan(
         .map(|member| member.id)
         .collect();
     lan.iter()
-        .filter(|member| member.status == Status::Alive && is_server(member))
+        .filter(|member| member.status == Status::Alive && is_server(&member.tags))
         .filter(|member| member.tags.get("dc").is_some_and(|dc| dc == datacenter))
         .filter(|member| !joined.contains(&member.id))
         .filter_map(|member| {
