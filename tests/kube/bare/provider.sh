@@ -2,9 +2,7 @@
 # network namespace for each node, which has no route to the outside. They share one control group, so that `down` ends
 # exactly these processes. Their mounts disappear with them.
 
-packages=(containerd runc containernetworking-plugins buildah iproute2 iptables conntrack socat openssl)
-components=(coredns etcd kube-apiserver kube-controller-manager kube-proxy kube-scheduler kubectl kubelet provisioner)
-kubernetes=1.34.4
+conda_packages=(kubernetes-{server,node,client}=1.34.3 kubernetes-helm=3.19.0 etcd=3.4.16 coredns=1.8.4)
 pause=localhost/pause:1
 
 run_dir=/run/$name
@@ -12,45 +10,15 @@ group=/sys/fs/cgroup/pids/$name
 network=10.123.0   # network of the nodes; node N has .N
 domain=cluster.local
 
-tools() {
-    # Locked, because `make test` also runs it in the background.
-    exec 9>"$bin/.lock"
-    flock 9
-    install_packages
-    build_programs
-    flock -u 9
-}
-
-install_packages() {
-    local missing=() package
-    for package in "${packages[@]}"; do
-        dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing+=("$package")
-    done
-    ((${#missing[@]})) || return 0
-    apt-get update -qq || die "apt-get update failed, and these packages are missing: ${missing[*]}"
-    # Do not start the services of these packages: the tests start containerd themselves.
-    DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null ||
-        die "these packages cannot be installed: ${missing[*]}"
-}
-
 build_programs() {
-    local wanted
-    wanted=$(cat "$here"/bare/{*.go,go.mod,go.sum,pause/pause.c,provider.sh} | sha256sum)
-    if [[ $(cat "$bin/.built" 2>/dev/null) != "$wanted" ]]; then
-        local version=k8s.io/component-base/version
-        (
-            cd "$here/bare"
-            go build -trimpath -buildvcs=false -gcflags "$compiler_flags" -o "$bin/kubernetes" \
-                -ldflags "-s -w -X $version.gitVersion=v$kubernetes -X $version.gitMajor=1 -X $version.gitMinor=34" .
-            build_tools
-            cc -static -Os -s -o "$bin/pause" pause/pause.c
-        ) || die "the Kubernetes programs do not build"
-        local component
-        for component in "${components[@]}"; do
-            ln -sf kubernetes "$bin/$component"
-        done
-        echo "$wanted" >"$bin/.built"
-    fi
+    local program
+    micromamba create --yes --quiet --prefix "$bin/conda" --override-channels --channel conda-forge "${conda_packages[@]}" ||
+        die "micromamba cannot install these packages of conda-forge: ${conda_packages[*]}"
+    for program in coredns etcd helm kube-{apiserver,controller-manager,proxy,scheduler} kubectl kubelet; do
+        ln -sf "conda/bin/$program" "$bin/"
+    done
+    go build "${go_flags[@]}" -o "$bin/provisioner" .
+    cc -static -Os -s -o "$bin/pause" pause/pause.c
 }
 
 # --- up ---------------------------------------------------------------------------------------------------------
@@ -148,7 +116,7 @@ make_namespace() {
         echo $$ >"$2.new"
         mv "$2.new" "$2"
         exec sleep infinity
-    ' holder "$state" "$holder" </dev/null >"$state/log/holder" 2>&1 9>&- &
+    ' holder "$state" "$holder" </dev/null >"$state/log/holder" 2>&1 &
     until_true 30 "the mount namespace is there" test -s "$holder"
 }
 
@@ -162,7 +130,7 @@ start() {
     local node=$1 log=$state/log/$2
     shift 2
     in_group setsid nsenter --mount="/proc/$(cat "$run_dir/holder")/ns/mnt" --net="/run/netns/$name-$node" \
-        "$@" </dev/null >"$log" 2>&1 9>&- &
+        "$@" </dev/null >"$log" 2>&1 &
     disown
 }
 
@@ -213,7 +181,7 @@ EOF
 
 start_control_plane() {
     local pki=$state/pki conf=$state/conf
-    start 1 etcd "$bin/etcd" --data-dir "$state/etcd" --unsafe-no-fsync --log-level warn \
+    start 1 etcd "$bin/etcd" --data-dir "$state/etcd" --unsafe-no-fsync --logger zap --log-level warn \
         --listen-peer-urls "http://127.0.0.1:2380" --initial-advertise-peer-urls "http://127.0.0.1:2380" \
         --initial-cluster "default=http://127.0.0.1:2380" \
         --listen-client-urls "http://127.0.0.1:2379" --advertise-client-urls "http://127.0.0.1:2379"

@@ -1,3 +1,4 @@
+// The provisioner of volumes for the tests.
 package main
 
 import (
@@ -5,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 	"time"
@@ -25,6 +27,12 @@ const provisionerName = "consulcluster.dev/folders"
 // level restricted could not write to them.
 type folders struct {
 	root string
+}
+
+func main() {
+	if err := provision(os.Args[1:]); err != nil {
+		log.Fatal(err)
+	}
 }
 
 func provision(arguments []string) error {

@@ -1,17 +1,16 @@
 # Provider: Kubernetes in Docker containers, with kind.
 
 kind=v0.30.0
+helm=v3.19.0
 
-tools() {
-    command -v go >/dev/null || die "Go 1.24 or later is missing: https://go.dev/doc/install"
-    docker info >/dev/null 2>&1 || die "Docker does not answer: install it, or start it (https://docs.docker.com/engine/install)"
-    [[ -x $bin/kind ]] || GOBIN=$bin go install -trimpath sigs.k8s.io/kind@$kind
-    [[ -x $bin/kubectl && ! -L $bin/kubectl ]] || (
-        cd "$here/bare"
-        rm -f "$bin/kubectl"
-        go build -trimpath -buildvcs=false -gcflags "$compiler_flags" -ldflags '-s -w' -o "$bin/kubectl" k8s.io/kubernetes/cmd/kubectl
-    )
-    (cd "$here/bare" && build_tools)
+build_programs() {
+    GOBIN=$bin go install "${go_flags[@]}" "sigs.k8s.io/kind@$kind"
+    # Helm needs the Kubernetes version that it was built for.
+    local flags='' package
+    for package in helm.sh/helm/v3/pkg/{chartutil,lint/rules}; do
+        flags+=" -X $package.k8sVersionMajor=1 -X $package.k8sVersionMinor=34"
+    done
+    GOBIN=$bin go install "${go_flags[@]}" -ldflags "$flags" "helm.sh/helm/v3/cmd/helm@$helm"
 }
 
 up() {
@@ -24,6 +23,7 @@ up() {
         done
     } >"$state/kind.yaml"
     "$bin/kind" create cluster --name "$name" --config "$state/kind.yaml" --kubeconfig "$state/kubeconfig" --wait 5m >&2
+    docker cp --follow-link "$name-control-plane:/usr/bin/kubectl" "$bin/kubectl" >&2
     ((nodes == 1)) || use_all_nodes >&2
     echo "$state/kubeconfig"
 }
