@@ -242,3 +242,14 @@ fn a_single_server_runs_without_the_flag_and_gives_a_warning() {
     );
     cluster.operator("destroy", &["--yes"]).success();
 }
+
+#[test]
+fn without_a_file_three_servers_and_two_clients_start() {
+    let cluster = LocalCluster::new("{}");
+    let mut arguments = cluster.arguments("up");
+    arguments.retain(|word| *word != cluster.file().display().to_string());
+    arguments.push("--detach".to_owned());
+    let output = run("operator", &arguments).success();
+    assert!(output.contains("steady: 3 of 3 servers vote"), "{output}");
+    assert_eq!(cluster.agents().len(), 5);
+}

@@ -41,7 +41,7 @@ pub(super) fn find(selector: &ClusterSelector) -> anyhow::Result<PathBuf> {
     dirs.sort();
     match dirs.as_slice() {
         [] => bail!(
-            "there is no cluster in {PARENT}; start one with `operator local up FILE`, or select its directory with --dir"
+            "there is no cluster in {PARENT}; start one with `operator local up`, or select its directory with --dir"
         ),
         [only] => Ok(only.clone()),
         several => {

@@ -40,11 +40,14 @@ const ADDRESS_TIME_MAX: Duration = Duration::from_secs(1);
 /// Ports of a server: RPC, LAN gossip, WAN gossip and HTTP.
 const PORTS: [u16; 4] = [8300, 8301, 8302, 8500];
 
+/// The cluster of `operator local up` without a file.
+const DEFAULT_CLUSTER: &str = include_str!("../../../../deploy/samples/three-servers.yaml");
+
 /// Arguments of `operator local up`.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Args {
-    /// File with the ConsulCluster
-    file: PathBuf,
+    /// File with the ConsulCluster [default: three servers, two clients and the web interface]
+    file: Option<PathBuf>,
     /// Directory for data and logs of the agents [default: .consulcluster/NAME]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
@@ -75,10 +78,11 @@ pub(super) async fn run(args: Args) -> Result<()> {
     down::stop_all(&mut up.local, &mut up.progress).await?;
     end?;
     let data = up.local.cluster_dir().path().display().to_string();
+    let file = args.file.map(|file| format!(" {}", file.display()));
     up.progress.print(&format!(
-        "the data is in {data}\nnext: {} local up {}",
+        "the data is in {data}\nnext: {} local up{}",
         own_command(),
-        args.file.display()
+        file.unwrap_or_default()
     ));
     Ok(())
 }
@@ -142,7 +146,7 @@ impl File {
 struct Up {
     local: Local,
     progress: Progress,
-    file: File,
+    file: Option<File>,
     detach: bool,
     steady: bool,
     ever_steady: bool,
@@ -154,8 +158,11 @@ struct Up {
 
 impl Up {
     fn new(args: &Args) -> Result<Self> {
-        let file = File::new(&args.file);
-        let cluster = read_cluster(&args.file)?;
+        let file = args.file.as_deref().map(File::new);
+        let cluster = match &args.file {
+            Some(path) => read_cluster(path)?,
+            None => crate::crd::read(DEFAULT_CLUSTER)?,
+        };
         warn(&cluster);
         let program = program(args.agent.as_deref()).map_err(|text| anyhow!(text))?;
         let name = cluster.metadata.name.clone().unwrap_or_default();
@@ -277,9 +284,7 @@ impl Up {
             if interrupt.within(pause).await {
                 return Ok(());
             }
-            if self.file.changed() {
-                self.reload_file();
-            }
+            self.follow_file();
         }
     }
 
@@ -378,8 +383,7 @@ impl Up {
             if interrupt.within(CHECK_INTERVAL).await {
                 return true;
             }
-            if self.file.changed() {
-                self.reload_file();
+            if self.follow_file() {
                 return false;
             }
             if self.local.has_exited_agent() {
@@ -407,9 +411,16 @@ impl Up {
         }
     }
 
+    /// Reloads the file if it has changed, and returns whether it has.
+    fn follow_file(&mut self) -> bool {
+        let file = self.file.as_mut();
+        let changed = file.and_then(|file| file.changed().then(|| file.path.clone()));
+        changed.inspect(|path| self.reload_file(path)).is_some()
+    }
+
     /// An invalid file changes nothing.
-    fn reload_file(&mut self) {
-        let read = read_cluster(&self.file.path).and_then(|cluster| {
+    fn reload_file(&mut self, path: &Path) {
+        let read = read_cluster(path).and_then(|cluster| {
             check_change(self.local.cluster(), &cluster)?;
             check_tokens(self.local.cluster(), &cluster)?;
             Ok(cluster)
@@ -422,10 +433,8 @@ impl Up {
                     "{} servers, {} clients",
                     cluster.spec.servers, cluster.spec.clients
                 );
-                self.progress.step(&format!(
-                    "{} changed: now {servers}",
-                    self.file.path.display()
-                ));
+                self.progress
+                    .step(&format!("{} changed: now {servers}", path.display()));
                 self.steady = false;
                 self.local.set_resource(cluster);
                 if let Err(error) = check_addresses(&mut self.local) {
