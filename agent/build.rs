@@ -31,32 +31,17 @@ fn main() {
     {
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     }
-    order_functions();
-}
-
-/// Puts the functions that the file `AGENT_FUNCTION_ORDER` names first, and writes beside it where all of them are
-/// (`deploy/release/profile`).
-fn order_functions() {
-    println!("cargo::rerun-if-env-changed=AGENT_FUNCTION_ORDER");
-    let order = var("AGENT_FUNCTION_ORDER").unwrap_or_default();
-    if !order.is_empty() {
-        println!("cargo::rerun-if-changed={order}");
-        for option in [
-            &format!("--symbol-ordering-file={order}"),
-            "--no-warn-symbol-ordering",
-            &format!("-Map={order}.map"),
-            "--no-demangle",
-        ] {
-            println!("cargo::rustc-link-arg-bins=-Wl,{option}");
-        }
-    }
 }
 
 /// Sets `AGENT_REVISION` and `AGENT_BUILD_DATE` from git, unless whoever builds has set them. The date is that of the commit, so
 /// that the same sources make the same program. Without git both stay unset.
 fn revision() {
-    for name in ["AGENT_REVISION", "AGENT_BUILD_DATE"] {
+    let names = ["AGENT_REVISION", "AGENT_BUILD_DATE"];
+    for name in names {
         println!("cargo::rerun-if-env-changed={name}");
+    }
+    if names.iter().all(|name| var(name).is_ok()) {
+        return;
     }
     // Grows with every commit and checkout.
     if let Some(log) = git(&["rev-parse", "--git-path", "logs/HEAD"])
