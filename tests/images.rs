@@ -27,7 +27,9 @@ fn files(folder: &Path, below: &Path, found: &mut BTreeSet<String>) {
 fn is_allowed(file: &str, program: &str) -> bool {
     let name = file.rsplit('/').next().unwrap_or(file);
     let is_library = file.contains("lib") && (name.ends_with(".so") || name.contains(".so."));
-    let is_text = ["etc/nsswitch.conf", "etc/ssl/certs/ca-certificates.crt"].contains(&file);
+    let is_text = ["etc/nsswitch.conf", "etc/ssl/certs/ca-certificates.crt"].contains(&file)
+        || file.starts_with("usr/share/doc/")
+        || file.starts_with("usr/share/common-licenses/");
     // `bin` is a link to `usr/bin`.
     file == "bin" || file == format!("usr/bin/{program}") || is_library || is_text
 }
@@ -56,6 +58,9 @@ fn an_image_holds_its_program_and_no_other() {
         assert!(found.contains(&format!("usr/bin/{program}")), "{found:?}");
         // The program has both names that a pod or `kubectl exec` may call it by.
         assert!(image.join("bin").join(program).is_file(), "{found:?}");
+        let licences = image.join("usr/share/doc/consulcluster/THIRD-PARTY");
+        let licences = fs::read_to_string(licences).expect("a file");
+        assert!(licences.contains("\nopenraft ") && licences.contains("Apache License"));
         let extra = found.iter().filter(|file| !is_allowed(file, program));
         assert_eq!(extra.collect::<Vec<_>>(), Vec::<&String>::new());
     }
@@ -75,7 +80,12 @@ fn an_image_holds_its_program_and_no_other() {
 fn an_image_on_a_base_adds_only_the_program() {
     let folder = tempfile::tempdir().expect("room");
     let found = context("agent", &folder.path().join("image"), &["program-only"]);
-    assert_eq!(found, BTreeSet::from(["usr/bin/agent".to_owned()]));
+    let expected = [
+        "usr/bin/agent",
+        "usr/share/doc/consulcluster/LICENSE",
+        "usr/share/doc/consulcluster/THIRD-PARTY",
+    ];
+    assert_eq!(found, BTreeSet::from(expected.map(str::to_owned)));
 }
 
 /// The base image is empty, the build runs and fetches nothing, and the program does not run as root.

@@ -56,6 +56,40 @@ fn the_debian_package_hides_secrets_and_leaves_consuls_names_free() {
     }
 }
 
+#[test]
+fn the_debian_package_depends_on_what_its_service_and_its_binary_need() {
+    let folder = tempfile::tempdir().expect("room");
+    let mut field = Command::new("dpkg-deb");
+    let depends = output_of(field.arg("--field").arg(package(folder.path())));
+    assert!(depends.contains("procps, libc6 (>= 2."), "{depends}");
+}
+
+#[test]
+fn publishing_reports_the_digests_of_images_and_chart() {
+    let folder = tempfile::tempdir().expect("room");
+    let digest = |digit: &str| format!("sha256:{}", digit.repeat(64));
+    let manifest =
+        serde_json::json!({"manifests": [{"digest": digest("0")}], "digest": digest("1")});
+    let docker = format!(r#"[ "$6" != '{{{{json .Manifest}}}}' ] || echo '{manifest}'"#);
+    let helm = format!(
+        "echo 'Pushed: chart' >&2; echo 'Digest: {}' >&2",
+        digest("2")
+    );
+    for (name, script) in [("docker", docker), ("helm", helm)] {
+        let file = folder.path().join(name);
+        fs::write(&file, format!("#!/bin/sh\n{script}\n")).expect("a new file");
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).expect("our own file");
+    }
+    let path = std::env::var("PATH").expect("a PATH");
+    let mut publish = Command::new(source_path("deploy/release/publish"));
+    publish.env("PATH", format!("{}:{path}", folder.path().display()));
+    publish.env("TAG", concat!("v", env!("CARGO_PKG_VERSION")));
+    publish.env("REGISTRY", "registry.invalid/owner");
+    let (image, chart) = (digest("1"), digest("2"));
+    let expected = format!("agent={image}\noperator={image}\nchart={chart}\n");
+    assert_eq!(output_of(publish.arg("index")), expected);
+}
+
 /// Runs dpkg on a system below `root`. Its scripts call what is in `root/commands` instead of the machine's commands.
 fn dpkg(root: &Path, action: &str, package: &OsStr) {
     let is_root = rustix::process::geteuid().is_root();

@@ -14,18 +14,19 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The release before this one is built from its commit.
           fetch-depth: 0
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache-dependency-path: tests/clients/go/go.sum
       # rustup is on the runner, and installs what rust-toolchain.toml names.
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: |
+            ~/.cache/consulcluster
             ~/.cargo/registry
             target
           key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}

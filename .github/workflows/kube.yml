@@ -13,26 +13,23 @@ jobs:
   kind:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    strategy:
-      fail-fast: false
-      matrix:
-        nodes: [1, 3]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The release before this one is built from its commit.
           fetch-depth: 0
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache-dependency-path: tests/kube/bare/go.sum
       # rustup is on the runner, and installs what rust-toolchain.toml names.
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: |
+            ~/.cache/consulcluster
             ~/.cargo/registry
             target
           key: kube-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
-      - run: make test-kube KUBE_NODES=${{ matrix.nodes }}
+      - run: make test-kube
         env:
           PROVIDER: kind

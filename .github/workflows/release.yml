@@ -19,7 +19,7 @@ jobs:
       registry: ${{ steps.names.outputs.registry }}
       version: ${{ steps.names.outputs.version }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - id: names
         run: |
           version=$(deploy/release/version "$TAG")
@@ -32,12 +32,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
-      - run: rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
+      - uses: actions/checkout@v6
       - run: make release
         env:
           REGISTRY: ${{ needs.names.outputs.registry }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist
           path: target/dist
@@ -59,15 +58,11 @@ jobs:
       contents: read
       packages: write
     steps:
-      - uses: actions/checkout@v4
-      - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$PASSWORD"
+      - uses: actions/checkout@v6
+      - run: deploy/release/publish login
         env:
-          PASSWORD: ${{ github.token }}
-      # The programs are compiled for what the load of the profile runs.
-      - run: |
-          rustup component add llvm-tools
-          sudo apt-get install --yes valgrind
-          make profile
+          REGISTRY: ${{ needs.names.outputs.registry }}
+          GH_TOKEN: ${{ github.token }}
       - run: make push-images
         env:
           REGISTRY: ${{ needs.names.outputs.registry }}
@@ -79,43 +74,34 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
+      contents: read
       packages: write
       id-token: write
       attestations: write
     env:
       REGISTRY: ${{ needs.names.outputs.registry }}
-      VERSION: ${{ needs.names.outputs.version }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
         with:
           name: dist
-      - run: |
-          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$PASSWORD"
-          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$PASSWORD"
+          path: target/dist
+      - run: deploy/release/publish login
         env:
-          PASSWORD: ${{ github.token }}
+          GH_TOKEN: ${{ github.token }}
       - id: digests
-        run: |
-          for program in agent operator; do
-              image=$REGISTRY/$program:$VERSION
-              docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
-              digest=$(docker buildx imagetools inspect "$image" --format '{{.Manifest.Digest}}')
-              echo "$program=$digest" >>"$GITHUB_OUTPUT"
-          done
-          helm push "consulcluster-operator-$VERSION.tgz" "oci://$REGISTRY/charts" 2>&1 | tee pushed
-          digest=$(sed -n 's/^Digest: //p' pushed)
-          echo "chart=$digest" >>"$GITHUB_OUTPUT"
-      - uses: actions/attest-build-provenance@v2
+        run: deploy/release/publish index >>"$GITHUB_OUTPUT"
+      - uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ env.REGISTRY }}/agent
           subject-digest: ${{ steps.digests.outputs.agent }}
           push-to-registry: true
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ env.REGISTRY }}/operator
           subject-digest: ${{ steps.digests.outputs.operator }}
           push-to-registry: true
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ env.REGISTRY }}/charts/consulcluster-operator
           subject-digest: ${{ steps.digests.outputs.chart }}
@@ -131,19 +117,14 @@ jobs:
       id-token: write
       attestations: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
         with:
           name: dist
           path: target/dist
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/attest-build-provenance@v3
         with:
           subject-path: target/dist/*
-      - run: |
-          deploy/release/notes "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$TAG" >notes.md
-          # A version such as 1.0.0-rc.1 comes before the release.
-          before=()
-          [[ $TAG != *-* ]] || before+=(--prerelease)
-          gh release create "$TAG" --verify-tag --title "$TAG" --notes-file notes.md "${before[@]}" target/dist/*
+      - run: deploy/release/publish page
         env:
           GH_TOKEN: ${{ github.token }}

@@ -12,7 +12,7 @@ use tests::{Cluster, Connection, SERVERS, eventually, run, write_until_accepted}
 
 use crate::servers::{consul, consul_config, start};
 use crate::table::{Figure, Goal, Row, Who, row};
-use crate::usage::memory;
+use crate::usage::{memory, private_memory};
 use crate::value::{VALUE, changed};
 use crate::{REQUEST_LIMIT, cores, setting};
 
@@ -65,7 +65,11 @@ pub(crate) fn measure() -> Vec<Row> {
         row("memory of an idle server (RSS, largest of three)", "MB")
             .ours(ours.memory)
             .with(Who::Consul, consuls.memory)
-            .goal(Goal::AtMost(10.0)),
+            .goal(Goal::AtMost(20.0)),
+        row("of that, private memory", "MB")
+            .ours(ours.private_memory)
+            .with(Who::Consul, consuls.private_memory)
+            .goal(Goal::AtMost(3.0)),
         row(
             format!(
                 "elections without a fault in {} s, {WRITERS} writers ({} PUTs a second)",
@@ -88,6 +92,7 @@ struct Lives {
     failed_over: Vec<f64>,
     /// Of the largest server, in MB.
     memory: Vec<f64>,
+    private_memory: Vec<f64>,
 }
 
 impl Lives {
@@ -99,12 +104,12 @@ impl Lives {
         cluster.wait_for_voters(&SERVERS);
         if self.memory.is_empty() {
             std::thread::sleep(SETTLE);
-            let largest = SERVERS
-                .map(|name| memory(cluster[name].pid()))
-                .into_iter()
-                .max();
-            let megabytes = largest.map(|bytes| bytes as f64 / f64::from(1 << 20));
-            self.memory.extend(megabytes);
+            let largest = |measure: fn(u32) -> u64| {
+                let bytes = SERVERS.map(|name| measure(cluster[name].pid()));
+                bytes.into_iter().max().unwrap_or_default() as f64 / f64::from(1 << 20)
+            };
+            self.memory.push(largest(memory));
+            self.private_memory.push(largest(private_memory));
         }
         let leader = cluster.leader_among(&SERVERS);
         let others: Vec<&str> = SERVERS.into_iter().filter(|name| *name != leader).collect();

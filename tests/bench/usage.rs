@@ -63,6 +63,11 @@ pub(crate) fn memory(pid: u32) -> u64 {
     field(&read(&format!("/proc/{pid}/status")), "VmRSS:") * 1024
 }
 
+/// The part of [`memory`] that the process shares with no other: heap and stacks, but no pages of files.
+pub(crate) fn private_memory(pid: u32) -> u64 {
+    field(&read(&format!("/proc/{pid}/status")), "RssAnon:") * 1024
+}
+
 fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_else(|e| panic!("{path}: {e}"))
 }

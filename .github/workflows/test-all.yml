@@ -1,0 +1,19 @@
+# Both tiers of tests, every night.
+name: test-all
+on:
+  schedule:
+    - cron: "23 1 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  test-all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # The release before this one is built from its commit.
+          fetch-depth: 0
+      # Some tests need network namespaces and small file systems of their own, hence root.
+      - run: sudo --preserve-env=HOME,PATH env "PATH=$PATH" .ci/run test-all
