@@ -1,21 +1,22 @@
 # make demo     builds both programs and forms a cluster on this machine by the whole manual bootstrap
-# make test     builds and runs every test, and prints what each step and test program took
+# make test     installs what the tests need, runs every kind of test, and prints what each step and test program took
 # make test-local  all of them but the next
 # make test-kube   the end-to-end tests, on a Kubernetes of their own (kind where there is Docker, else tests/kube/bare)
+# make test-all    `make lint test`, and what repeats or varies: ignored tests, more seeds, three nodes, `cargo doc`
 # make soak     repeats what is random: simulated clusters (SEEDS=1000), faults on real processes (ROUNDS=50), old bugs put back
 # make soak SEED=N  runs the simulated clusters of one seed again
 # make old-bugs    a part of it: puts old bugs back and checks that the simulation finds them
 # make bench    measures this project beside etcd, and writes the table into docs/benchmarks.md; CONSUL=PATH also beside that
 #               program of Consul; BENCH=cluster, core, million, dns, catalog or secure prints one part, and BENCH=agents or kube
 #               those that take longer
-# make profile  finds out which code servers run: `make images` and `make bench` then build faster programs that need less memory.
-#               It takes half an hour, is for this machine's kind, and is worth repeating after changes of dependencies
+# make profile  finds out which code servers run: `make images` then builds faster programs that need less memory. It takes
+#               a quarter of an hour, is for this machine's kind, and is worth repeating after changes of dependencies
 # make screenshots  takes the pictures of the documentation anew, with Chromium
 # make compare CONSUL=PATH  asks a consul program and the agent the same, and prints where they differ; GROUP=random SEED=N again;
 #               GROUP="kv acl" only these files of tests/compare/requests
 # make compare-migration CONSUL=PATH  copies a cluster of that consul program with `agent migrate`, and prints the times
-# make lint     checks format, lints, docs and generated files; a part of `make verify`
-# make verify   checks all that `make lint` does, dependencies and workflows; changes no file
+# make lint     checks format, lints, scripts and generated files; a part of `make verify`
+# make verify   checks all that `make lint` does, docs, dependencies and workflows; changes no file
 # make fix      corrects what `make lint` finds, where that can be done automatically
 # make sbom     lists what is in the programs: CycloneDX files in target/sbom
 # make images   builds the images that the chart names; REGISTRY=ghcr.io/me those of another registry
@@ -36,7 +37,7 @@ KEY_REFERENCE := docs/configuration-keys.md
 MANIFEST := deploy/install.yaml
 # The machines for which a release has programs, as Debian calls them.
 ARCHITECTURES ?= amd64 arm64
-export PATH := $(HOME)/.cargo/bin:$(PATH)
+export PATH := $(CURDIR)/target/tools/bin:$(HOME)/.cargo/bin:$(PATH)
 
 # How long `make verify` tries to fetch the advisory database, in seconds.
 ADVISORIES_WITHIN ?= 60
@@ -47,11 +48,10 @@ ADVISORIES = cargo-deny --config $(DENY_CONFIG) --offline check advisories
 # or cargo would compile the agent and the operator again for some of them.
 PROGRAMS := --workspace --locked --bin agent --bin operator
 
-# Release programs are compiled without the features that tests need, and for what `make profile` has counted, if it has. Their
-# command names nothing else, or the profile would not fit (deploy/release/profile).
-PROFILE := target/profile/rustflags
-PROFILED = RUSTFLAGS="$$RUSTFLAGS $$(cat $(PROFILE) 2>/dev/null)" \
-    AGENT_FUNCTION_ORDER="$$(ls $(CURDIR)/target/profile/order 2>/dev/null)" $(CARGO) build --release --locked
+# Release programs are compiled without the features that tests need; those of images for what `make profile` has counted, if
+# it has. Their command names nothing else, or the profile would not fit (deploy/release/profile).
+RELEASE := $(CARGO) build --release --locked
+PROFILED = RUSTFLAGS="$$RUSTFLAGS $$(cat target/profile/rustflags 2>/dev/null)" $(RELEASE)
 RELEASE_PROGRAMS := -p agent -p operator --bin agent --bin operator
 
 # Notes the time of steps and of test programs.
@@ -61,12 +61,15 @@ RUNNER := --config 'target."cfg(all())".runner = "$(TIMED)"'
 # Tests of real processes wait most of the time: more of them run at once than there are cores.
 export RUST_TEST_THREADS ?= 4
 
-.PHONY: screenshots demo times test test-local test-kube lint bench compare verify fix soak old-bugs advisories try-advisories workflows \
+# The steps share the target directory and the cores.
+.NOTPARALLEL:
+.PHONY: screenshots demo prepare docs test test-all test-local test-kube lint bench compare verify fix soak old-bugs advisories try-advisories workflows \
     sbom images push-images release compare-migration profile
 
 # In a terminal it goes on until Ctrl-C, so that one can kill agents and watch. Otherwise it ends by itself.
 # With the profile of the tests: whichever runs second finds most of its work done.
 demo:
+	@tests/setup build
 	$(CARGO) build $(PROGRAMS)
 	@if [ -t 1 ]; then \
 	    exec target/debug/operator local up $(SAMPLE) --dir $(DEMO_DIR); \
@@ -76,46 +79,51 @@ demo:
 	    code=$$?; target/debug/operator local down --dir $(DEMO_DIR); exit $$code; \
 	fi
 
-# Forgets the times of an earlier run: once, also in `make lint test`.
-times:
+# Installs what all goals need before anything is compiled, and forgets the times of an earlier run.
+needs = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
+prepare:
 	@$(TIMED) start
+	@$(TIMED) step "set-up" tests/setup build $(call needs,lint verify test-all,lint) \
+	    $(call needs,test test-all test-local bench,local) $(call needs,test test-all test-kube,kube)
 
-# The Kubernetes is compiled meanwhile, from Go, with whatever the rest leaves of the processors.
-test: | times
-	@nice -n 19 $(TIMED) step "build Kubernetes (beside the others)" tests/kube/testbed tools >target/kube-tools.log 2>&1 & \
-	$(MAKE) --no-print-directory test-local || { code=$$?; kill $$! 2>/dev/null; exit $$code; }; \
-	$(TIMED) step "wait for Kubernetes" tail --pid=$$! -f /dev/null; \
-	wait $$! || { cat target/kube-tools.log; exit 1; }
-	$(MAKE) --no-print-directory test-kube
+test: test-local test-kube
 	@$(TIMED) table
+
+# The tests that store the data and names of a release are ignored, too.
+test-all: TEST_OPTIONS := --include-ignored --skip=make_the_
+test-all: KUBE_NODES := 3
+test-all: export SEEDS := 5
+test-all: lint docs test
 
 # The programs come first: tests of real processes start them from target/debug. Examples in documentation are no tests here,
 # and looking for them takes a minute: hence `--tests`.
-test-local:
+test-local: prepare
 	$(TIMED) step "build programs" $(CARGO) build $(PROGRAMS)
 	$(TIMED) step "build tests" $(CARGO) test --workspace --locked --tests --no-run
 	CARGO=$(CARGO) $(TIMED) step "build release 0.2.0" tests/releases/build 0.2.0
 	tests/simulation/bugs/run check
-	$(CARGO) test --workspace --locked --tests $(RUNNER)
+	$(CARGO) test --workspace --locked --tests $(RUNNER) -- $(TEST_OPTIONS)
 
 # KUBE_TESTS is passed on to the tests: KUBE_TESTS=admission runs those whose name holds it.
-test-kube:
+test-kube: prepare
 	$(CARGO) build $(PROGRAMS)
+	$(TIMED) step "install Kubernetes" tests/kube/testbed tools
 	$(TIMED) step "build pod tests" $(CARGO) test --locked -p tests --test kube --no-run
 	$(TIMED) step "start Kubernetes" tests/kube/testbed up $(KUBE_NODES)
 	$(TIMED) step "build images" tests/kube/testbed images
-	tests/kube/testbed run $(CARGO) test --offline --locked -p tests --test kube $(RUNNER) -- --test-threads=4 $(KUBE_TESTS); \
+	tests/kube/testbed run $(CARGO) test --offline --locked -p tests --test kube $(RUNNER) -- --test-threads=4 \
+	    $(TEST_OPTIONS) $(KUBE_TESTS); \
 	    code=$$?; tests/kube/testbed down; exit $$code
 
-profile $(PROFILE):
+profile:
 	deploy/release/profile
 
-# The programs as they are in published images. BENCH=kube makes a Kubernetes of its own.
-bench: | $(PROFILE)
-	$(PROFILED) $(RELEASE_PROGRAMS)
-	$(PROFILED) -p tests --bin bench --bin bench-limit
+# The programs as `cargo install` builds them. BENCH=kube makes a Kubernetes of its own.
+bench: prepare
+	$(RELEASE) $(RELEASE_PROGRAMS)
+	$(RELEASE) -p tests --bin bench --bin bench-limit
 	@if [ "$(BENCH)" != kube ]; then CONSUL="$(CONSUL)" target/release/bench; exit; fi; \
-	tests/kube/testbed up && tests/kube/testbed images target/release && \
+	tests/setup kube && tests/kube/testbed up && tests/kube/testbed images target/release && \
 	    tests/kube/testbed run target/release/bench; \
 	code=$$?; tests/kube/testbed down; exit $$code
 
@@ -137,9 +145,9 @@ compare-migration:
 # With openraft's check of its own state, which the profile turns off for the other tests.
 CHECKED := --config profile.dev.package.validit.debug-assertions=true
 soak:
-	$(CARGO) build $(PROGRAMS) $(CHECKED)
-	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked $(CHECKED) --test simulation -- --nocapture
+	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked --profile soak --test simulation -- --nocapture
 ifndef SEED
+	$(CARGO) build $(PROGRAMS) $(CHECKED)
 	ROUNDS=$(ROUNDS) $(CARGO) test --workspace --locked $(CHECKED) --test chaos
 	SEEDS=$(SEEDS) $(CARGO) test --locked -p operator --test kube -- simulation a_fault_in_any_request
 	$(MAKE) --no-print-directory old-bugs
@@ -150,10 +158,10 @@ old-bugs:
 	CARGO=$(CARGO) tests/simulation/bugs/run
 
 # Needs no tool that would have to be compiled first.
-lint: | times
+lint: prepare
 	$(CARGO) fmt --all --check
+	tests/lint-scripts
 	$(TIMED) step "clippy" $(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(TIMED) step "docs" $(CARGO) doc --workspace --no-deps --locked
 	$(TIMED) step "build programs" $(CARGO) build $(PROGRAMS)
 	@for crd in $(CRDS); do \
 	    target/debug/operator crd $$(basename $$crd .yaml) | diff -u $$crd - || exit 1; \
@@ -163,7 +171,10 @@ lint: | times
 	@REGISTRY= deploy/install-manifest | diff -u $(MANIFEST) -
 	@deploy/release/version >/dev/null
 
-verify: lint
+docs: prepare
+	RUSTDOCFLAGS="-D warnings" $(TIMED) step "docs" $(CARGO) doc --workspace --no-deps --locked
+
+verify: lint docs
 	@command -v cargo-deny >/dev/null || $(CARGO) install --locked cargo-deny
 	$(CARGO) fetch --locked
 	cargo-deny --offline check licenses bans sources
@@ -223,7 +234,8 @@ push-images:
 
 # The programs come first: without the tools for them, nothing else takes time.
 release:
+	@tests/setup build
 	deploy/release/version $(TAG)
-	deploy/release/programs $(ARCHITECTURES)
+	TAG=$(TAG) deploy/release/programs $(ARCHITECTURES)
 	SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct) $(MAKE) --no-print-directory sbom SBOM_TARGET=x86_64-unknown-linux-musl
-	deploy/release/files $(ARCHITECTURES)
+	deploy/release/files

@@ -125,20 +125,8 @@ fn a_server_with_data_of_another_cluster_is_not_added() {
     let data = cluster["D"].data.display().to_string();
     let a = cluster.address("A");
     cluster["E"].start(&["-server", "-data-dir", &data, "-retry-join", &a]);
-    cluster["E"].wait_until_up();
+    cluster["A"].wait_for_line("belongs to another cluster, not adding Raft peer");
     cluster.wait_for_voters(&SERVERS);
-    tests::holds(
-        "A's cluster does not add it",
-        Duration::from_secs(3),
-        || {
-            let voters = cluster["A"].voters()?;
-            if voters.len() == 3 {
-                Ok(())
-            } else {
-                Err(format!("{voters:?}"))
-            }
-        },
-    );
 }
 
 #[test]

@@ -15,15 +15,10 @@ fn three_servers_that_expect_three_form_one_cluster() {
     cluster["B"].start(&flags);
     cluster["A"].wait_until_up();
     cluster.wait_for_members("A", &[("A", "alive"), ("B", "alive")]);
-    holds("two of three wait", Duration::from_secs(2), || {
-        for name in ["A", "B"] {
-            let leader = cluster[name].leader()?;
-            if !leader.is_empty() {
-                return Err(leader);
-            }
-        }
-        Ok(())
-    });
+    for name in ["A", "B"] {
+        cluster[name].wait_for_line("2 of 3 expected servers are known");
+        assert_eq!(cluster[name].leader().as_deref(), Ok(""));
+    }
     cluster["C"].start(&flags);
     cluster.wait_for_voters(&SERVERS);
     cluster["C"].put("/v1/kv/first", "write");

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use tests::binary;
+use tests::{binary, report_second_run};
 
 use crate::compatibility::{GO_SUITES, GoSuite};
 use crate::{run, source};
@@ -25,22 +25,13 @@ const PACKAGES: [&str; 2] = ["api", "watch"];
 /// A test of a module.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Test {
-    /// Version of the module.
-    version: &'static str,
     package: &'static str,
     name: String,
 }
 
-impl Test {
-    fn is_expected_to_fail(&self) -> bool {
-        let mut suites = GO_SUITES.iter();
-        suites.any(|suite| suite.version == self.version && suite.expects_failure(&self.name))
-    }
-}
-
 /// The compiled tests, in a folder with all that they look for.
 struct Suite {
-    /// `consul` is in it, and for each version of the module a folder with a program for each package.
+    /// `consul` is in it, and a program for each package.
     programs: PathBuf,
     /// Where the tests run.
     folder: PathBuf,
@@ -48,7 +39,7 @@ struct Suite {
 }
 
 impl Suite {
-    fn build(folder: &Path) -> Self {
+    fn build(folder: &Path, GoSuite { module, .. }: &GoSuite) -> Self {
         let new = |name: &str| {
             let new = folder.join(name);
             fs::create_dir(&new).expect("a new folder");
@@ -59,26 +50,19 @@ impl Suite {
             folder: new("api"),
             temporary: new("tmp"),
         };
-        for GoSuite {
-            module, version, ..
-        } in GO_SUITES
-        {
-            let programs = suite.programs.join(version);
-            fs::create_dir(&programs).expect("a new folder");
-            let mut build = Command::new("go");
-            build.args(["test", "-c", "-mod=readonly", "-o"]);
-            // The separator at the end says that it is a folder.
-            build.arg(programs.join(""));
-            build.arg(module).arg(format!("{module}/watch"));
-            run(build.current_dir(source("go")));
-        }
+        let mut build = Command::new("go");
+        build.args(["test", "-c", "-mod=readonly", "-o"]);
+        // The separator at the end says that it is a folder.
+        build.arg(suite.programs.join(""));
+        build.arg(module).arg(format!("{module}/watch"));
+        run(build.current_dir(source("go")));
         symlink(binary("agent"), suite.programs.join("consul")).expect("a link");
         write_certificates(&new("made"), &new("test"));
         suite
     }
 
-    fn command(&self, version: &str, package: &str) -> Command {
-        let program = self.programs.join(version).join(format!("{package}.test"));
+    fn command(&self, package: &str) -> Command {
+        let program = self.programs.join(format!("{package}.test"));
         let mut command = Command::new(program);
         let mut path = vec![self.programs.clone()];
         path.extend(std::env::split_paths(
@@ -94,15 +78,12 @@ impl Suite {
 
     fn tests(&self) -> Vec<Test> {
         let mut tests = Vec::new();
-        for &GoSuite { version, .. } in GO_SUITES {
-            for package in PACKAGES {
-                let list = run(self.command(version, package).args(["-test.list", "."]));
-                tests.extend(list.lines().map(|name| Test {
-                    version,
-                    package,
-                    name: name.to_owned(),
-                }));
-            }
+        for package in PACKAGES {
+            let list = run(self.command(package).args(["-test.list", "."]));
+            tests.extend(list.lines().map(|name| Test {
+                package,
+                name: name.to_owned(),
+            }));
         }
         tests
     }
@@ -110,7 +91,7 @@ impl Suite {
     /// Runs a test in a process of its own, because one that panics ends the process. Returns the output of a failed one.
     fn run(&self, test: &Test) -> Option<String> {
         let (mut output, writer) = io::pipe().expect("a pipe");
-        let mut command = self.command(test.version, test.package);
+        let mut command = self.command(test.package);
         command.args(["-test.timeout=2m", "-test.run"]);
         command.arg(format!("^{}$", test.name)).process_group(0);
         command.stdout(writer.try_clone().expect("a second handle"));
@@ -200,19 +181,34 @@ fn reason(output: &str) -> String {
     lines.map(|line| format!("    {line}\n")).collect()
 }
 
-#[test]
-fn consuls_own_tests_of_its_go_clients_pass() {
+fn check(module: &GoSuite) {
+    // Both suites take their ports from the same ranges.
+    static RUNNING: Mutex<()> = Mutex::new(());
+    let _running = RUNNING.lock();
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let suite = Suite::build(folder.path());
+    let suite = Suite::build(folder.path(), module);
     let mut failed = suite.failures(&suite.tests(), WORKERS);
     // Some give a server only a few seconds. They get a second chance with nothing beside them.
-    let unexpected = failed.keys().filter(|test| !test.is_expected_to_fail());
+    let unexpected = failed
+        .keys()
+        .filter(|test| !module.expects_failure(&test.name));
     let unexpected: Vec<_> = unexpected.cloned().collect();
+    for test in &unexpected {
+        report_second_run(&format!("{} of {}", test.name, module.module));
+    }
     let again = suite.failures(&unexpected, 1);
     failed.retain(|test, _| !unexpected.contains(test) || again.contains_key(test));
-    for suite in GO_SUITES {
-        let failed = failed.iter().filter(|(of, _)| of.version == suite.version);
-        let failed = failed.map(|(test, output)| (test.name.clone(), output.clone()));
-        suite.check(&failed.collect());
-    }
+    let failed = failed.into_iter().map(|(test, output)| (test.name, output));
+    module.check(&failed.collect());
+}
+
+#[test]
+fn consuls_own_tests_of_its_go_client_pass() {
+    check(&GO_SUITES[1]);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn consuls_own_tests_of_its_older_go_client_pass() {
+    check(&GO_SUITES[0]);
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use tests::{AddressBlock, binary};
+use tests::{AddressBlock, binary, report_second_run};
 
 use crate::{run, scripts, source};
 
@@ -41,6 +41,11 @@ fn tests_of_py_consul_pass() {
     let first = tests.current_dir(&suite).output().expect("it is installed");
     if !first.status.success() {
         // Some give the agent a few milliseconds. They get a second chance.
+        let output = String::from_utf8_lossy(&first.stdout);
+        let failed = output
+            .lines()
+            .filter_map(|line| line.strip_prefix("FAILED ").or(line.strip_prefix("ERROR ")));
+        failed.for_each(report_second_run);
         run(tests.arg("--last-failed"));
     }
 }

@@ -35,4 +35,4 @@ pub use process::{Line, Process, Signal};
 pub use raft_rules::{RaftRules, Source, Violation};
 pub use registers::{Op, PendingOp, Registers, checker_self_test};
 pub use small_disk::SmallDisk;
-pub use wait::{DEADLINE, Random, eventually, holds, seed};
+pub use wait::{DEADLINE, Random, eventually, holds, report_second_run, seed};

@@ -1,4 +1,5 @@
 use std::fmt::Display;
+use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
@@ -53,6 +54,12 @@ pub fn holds<E: Display>(what: &str, time: Duration, mut condition: impl FnMut()
         }
         std::thread::sleep(POLL);
     }
+}
+
+/// Announces that a test of a foreign suite has failed and runs again. It is printed even if the run passes.
+pub fn report_second_run(tests: &str) {
+    // `eprintln!` would be captured.
+    let _ = writeln!(std::io::stderr(), "failed, and run a second time: {tests}");
 }
 
 /// The seed of a randomised test: the environment variable `SEED`, or a new one. It is printed, so that a failure can

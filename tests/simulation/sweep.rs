@@ -198,7 +198,7 @@ fn passes(name: &str, seed: u64, runs_twice: bool) -> bool {
     let output = run_in_child(name, seed, None);
     if !output.status.success() {
         println!(
-            "{}{name}: seed {seed} FAILED ({}): run it again with\n    SEED={seed} cargo test -p tests --test simulation -- {name}",
+            "{}{name}: seed {seed} FAILED ({}): run it again with\n    SEED={seed} cargo test --workspace --test simulation -- {name}",
             all_output(&output),
             output.status,
         );
