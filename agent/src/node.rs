@@ -67,9 +67,9 @@ use crate::local::Local;
 use crate::tls::Tls;
 use agent_env::Env;
 use agent_gossip::{Gossip, JoinError, Member};
+use agent_raft::SharedStore;
 use agent_raft::transport::{Pool, Versions};
 use agent_raft::{Consensus, Inspector, Service};
-use agent_state::SharedStore;
 
 /// Lifecycle phase of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -23,7 +23,6 @@ use agent_env::{BoxStream, Net, RealNet, connect_to_host};
 
 mod address;
 mod api;
-pub mod archive;
 mod call;
 mod proxy;
 mod state_comparison;
@@ -34,6 +33,7 @@ pub mod tls;
 
 use address::Endpoint;
 pub use address::{Address, AddressError};
+pub use agent_types::archive;
 pub use api::{
     AgentMember, AgentSelf, KvPair, KvPut, MemberStatus, RaftConfiguration, RaftPeer, SelfConfig,
     escape_path, query,

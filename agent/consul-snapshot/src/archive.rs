@@ -7,7 +7,7 @@ use flate2::read::GzDecoder;
 use sha2::{Digest as _, Sha256};
 
 use crate::record::{self, Record};
-use agent_client::archive::About;
+use agent_types::archive::About;
 
 /// First bytes of a gzip file.
 const GZIP: [u8; 2] = [0x1f, 0x8b];

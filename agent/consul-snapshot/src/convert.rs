@@ -12,8 +12,8 @@ use crate::archive::{self, Error};
 use crate::left_out::LeftOut;
 use crate::record::{self, Record, type_name};
 use crate::value::{into_json, text_field};
-use agent_client::archive::About;
 use agent_state::{ImportedAcl, ImportedRows, KvMeta, NodeInfo};
+use agent_types::archive::About;
 
 mod acl;
 mod authority;

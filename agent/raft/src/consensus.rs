@@ -32,9 +32,10 @@ use super::snapshot::SnapshotStore;
 use super::state_machine::StateMachine;
 use super::status::{Status, StatusWatch};
 use super::{PeerNode, RaftId, TypeConfig, compaction, election, log, recovery, snapshot};
+use crate::SharedStore;
 use crate::transport::{Pool, Purpose, Reconnects, Versions};
 use agent_env::Env;
-use agent_state::{Outcome, SharedStore};
+use agent_state::Outcome;
 
 mod other_servers;
 

@@ -26,6 +26,7 @@ mod lease;
 mod network;
 mod runtime;
 mod service;
+mod shared_store;
 mod shortage;
 mod state_machine;
 mod status;
@@ -41,6 +42,7 @@ pub use inspect::{EntryDigest, Inspector, LogChanges, Observation, Position, Raf
 pub use network::AddressBook;
 pub use recovery::QuorumRecovery;
 pub use service::Service;
+pub use shared_store::SharedStore;
 pub use status::{Role, Status, StatusWatch};
 pub use types::{Payload, PeerNode, RaftId, TypeConfig};
 

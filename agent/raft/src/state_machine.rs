@@ -16,9 +16,8 @@ use super::epochs::store::EpochStore;
 use super::shortage::{self, Retries};
 use super::snapshot::{Meta, SnapshotFile, SnapshotStore, Staged};
 use super::types::{LogId, SnapshotMeta, StoredMembership};
-use agent_state::{
-    DecodeError, DecodedKeys, KeyTable, Outcome, SharedStore, Stamped, Store, StoreDecoder,
-};
+use crate::SharedStore;
+use agent_state::{DecodeError, DecodedKeys, KeyTable, Outcome, Stamped, Store, StoreDecoder};
 
 /// Most entries applied before the new state is published and the writers are answered.
 const BATCH: usize = 256;

@@ -33,9 +33,10 @@ use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcStart
 use agent_acl::replication::ReplicationStatus;
 use agent_env::{BoxStream, Env, Listener};
 use agent_gossip::{JoinError, KeyringOp, Member, Status, Tags, UserEvent};
+use agent_raft::SharedStore;
 use agent_state::{
     Check, CheckStatus, Command, Node as NodeRow, NodeCoordinate, Outcome, Query, Register,
-    SERF_HEALTH, Session, SharedStore, Stamped, Store,
+    SERF_HEALTH, Session, Stamped, Store,
 };
 use agent_types::coordinate::Coordinate;
 use agent_types::formats::release_0_1_0;

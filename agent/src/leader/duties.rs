@@ -22,8 +22,9 @@ use super::timings::{Timings, Work};
 use crate::config::Connect;
 use agent_env::Env;
 use agent_gossip::{self, Gossip, Member};
+use agent_raft::SharedStore;
 use agent_raft::{self, Consensus, RaftId, Status};
-use agent_state::{Autopilot, Command, ConfigEntry, Outcome, SharedStore, Stamped};
+use agent_state::{Autopilot, Command, ConfigEntry, Outcome, Stamped};
 use server_change::ServerChange;
 
 mod server_change;

@@ -23,9 +23,10 @@ use crate::local::Local;
 use crate::tls::Tls;
 use agent_env::{Env, text_file, write_atomic};
 use agent_gossip::{self, Gossip, Tags};
+use agent_raft::SharedStore;
 use agent_raft::transport::{self, Pool, Purpose, VersionRange, Versions};
 use agent_raft::{self, AddressBook, Consensus};
-use agent_state::{Autopilot, SharedStore, Store};
+use agent_state::{Autopilot, Store};
 
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]

@@ -77,7 +77,7 @@ pub use restore::{RESTORE_PART_BYTES, RestoreCommand};
 pub use session::{Behavior, ServiceCheck, Session};
 pub use txn::{CatalogVerb, KvRead, TXN_RESULT_BYTES_MAX, TxnError, TxnOp, TxnResult};
 pub use virtual_ips::{CONSUL_VIRTUAL, VirtualIp, VirtualIpCommand};
-pub use watch::SharedStore;
+pub use watch::{Changes, Ticket, WaitLists};
 
 use watch::ChangedTopics;
 

@@ -1,7 +1,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use agent_env::Random;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::Error as _;
@@ -29,9 +28,9 @@ pub enum KeyError {
 }
 
 impl GossipKey {
-    /// Generates a key of 32 bytes.
-    pub fn random(random: &dyn Random) -> Self {
-        let numbers = [(); 4].map(|()| random.next_u64().to_le_bytes());
+    /// Generates a key of 32 bytes from a source of secure random numbers.
+    pub fn random(mut next_u64: impl FnMut() -> u64) -> Self {
+        let numbers = [(); 4].map(|()| next_u64().to_le_bytes());
         Self(numbers.concat())
     }
 

@@ -1,7 +1,8 @@
 //! Types that several crates share: HCL and JSON documents, durations, names, secrets, coordinates, versions of formats,
-//! and the keys that a reload applies. Pure.
+//! PEM text, the snapshot file, and the keys that a reload applies. Pure.
 
 pub mod alarm;
+pub mod archive;
 pub mod coordinate;
 pub mod document;
 pub mod duration;
@@ -12,6 +13,7 @@ pub mod go_hash;
 mod gossip_key;
 pub mod live_keys;
 pub mod name;
+pub mod pem;
 pub mod readiness;
 mod reported_errors;
 mod secret;

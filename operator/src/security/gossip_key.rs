@@ -73,7 +73,7 @@ pub(super) fn start_rotation(
         None => return None,
     };
     let key = kept.gossip_next.take();
-    kept.gossip_next = key.or_else(|| Some(GossipKey::random(random).to_string()));
+    kept.gossip_next = key.or_else(|| Some(GossipKey::random(|| random.next_u64()).to_string()));
     kept.done.extend(request);
     Some(Action::Save(Box::new(kept), why.to_owned()))
 }

@@ -46,7 +46,7 @@ pub(crate) fn issue(
     Ok(ClusterSecrets {
         stages,
         gossip_key: given_text(&user_secrets.gossip_key)
-            .unwrap_or_else(|| GossipKey::random(random).to_string()),
+            .unwrap_or_else(|| GossipKey::random(|| random.next_u64()).to_string()),
         gossip_next: None,
         gossip_old: None,
         gossip_key_created: now,

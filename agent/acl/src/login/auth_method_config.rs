@@ -10,12 +10,12 @@ use url::Url;
 use super::jwks::{self, Key};
 use super::token_name::check_format;
 use super::{jwt_crypto, kubernetes, oidc};
-use agent_client::tls::pem;
 use agent_state::AclMethod;
 use agent_state::entries::central_config::is_empty;
 use agent_state::filter::schema::Schema;
 use agent_types::Secret;
 use agent_types::duration;
+use agent_types::pem;
 
 /// Default leeway for JWTs that have only one of `exp` and `nbf`. Source: Consul.
 const LEEWAY: Duration = Duration::from_secs(150);

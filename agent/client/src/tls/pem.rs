@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::client::verify_server_name;
-use tokio_rustls::rustls::pki_types::pem::{Error as PemError, PemObject as _};
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use tokio_rustls::rustls::sign::CertifiedKey;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::issue::Pair;
-
-const NONE: &str = "there is no certificate in it";
+pub(super) use agent_types::pem::reason;
+use agent_types::pem::{NONE, all};
+pub use agent_types::pem::{certificates, check_authorities, normalize};
 
 /// Validity period of a certificate, in seconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,18 +104,6 @@ fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, String> {
     Ok(chain)
 }
 
-/// Checks that a PEM text has CA certificates.
-///
-/// # Errors
-/// The problem.
-pub fn check_authorities(pem: &str) -> Result<(), String> {
-    let roots = roots(pem).map_err(|why| format!("the authorities cannot be used: {why}"))?;
-    match roots.is_empty() {
-        true => Err(format!("the authorities cannot be used: {NONE}")),
-        false => Ok(()),
-    }
-}
-
 /// Parses the CA certificates in a PEM text; there may be none.
 ///
 /// # Errors
@@ -125,89 +114,6 @@ pub fn roots(pem: &str) -> Result<RootCertStore, String> {
         roots.add(root).map_err(|error| error.to_string())?;
     }
     Ok(roots)
-}
-
-/// Parses the certificates in a PEM text, at least one.
-///
-/// # Errors
-/// The problem of the first invalid certificate, or that there is none.
-pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all = all(pem)?;
-    match all.is_empty() {
-        true => Err(NONE.to_owned()),
-        false => Ok(all),
-    }
-}
-
-fn all(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let pem = normalize(pem);
-    CertificateDer::pem_slice_iter(pem.as_bytes())
-        .collect::<Result<_, _>>()
-        .map_err(|error| format!("it is not in PEM form: {}", reason(&error, &pem)))
-}
-
-/// Why a normalized PEM text cannot be used. The library's own message contains bytes of the text, which may be a key.
-pub(super) fn reason(error: &PemError, pem: &str) -> String {
-    let damaged = "it is damaged: copy the whole file again";
-    match error {
-        PemError::NoItemsFound => {
-            let mut labels = pem.lines().filter_map(|line| line.strip_prefix(BEGIN));
-            match labels.next() {
-                Some(label) => format!("there is none, only {}", label.trim_end_matches('-')),
-                None => "there is none".to_owned(),
-            }
-        }
-        PemError::MissingSectionEnd { .. } => format!("a line {END}...----- is missing: {damaged}"),
-        _ => damaged.to_owned(),
-    }
-}
-
-/// Puts each `-----BEGIN ...-----` and `-----END ...-----` on a line of its own, without which parsers skip the
-/// certificate silently. Text that is in order stays as it is.
-///
-/// Such texts were joined without a line end or with a byte-order mark between them, are indented, or were copied as one
-/// line, with spaces or `\n` for line ends.
-pub fn normalize(pem: &str) -> String {
-    let pem = pem.replace("\\r", "").replace("\\n", "\n");
-    let mut lines = String::with_capacity(pem.len() + 1);
-    let mut rest = pem.as_str();
-    while let Some((before, boundary, after)) = split_at_boundary(rest) {
-        if boundary.starts_with(END) {
-            for word in before.split_whitespace() {
-                lines.push_str(word);
-                lines.push('\n');
-            }
-        } else {
-            lines.push_str(before.trim_end_matches([' ', '\t', '\u{feff}']));
-            if !lines.is_empty() && !lines.ends_with('\n') {
-                lines.push('\n');
-            }
-        }
-        lines.push_str(boundary);
-        lines.push('\n');
-        rest = after.strip_prefix('\r').unwrap_or(after);
-        rest = rest.strip_prefix('\n').unwrap_or(rest);
-    }
-    lines.push_str(rest);
-    lines
-}
-
-const BEGIN: &str = "-----BEGIN ";
-const END: &str = "-----END ";
-
-/// The text before the first boundary, the boundary, and the text after it.
-fn split_at_boundary(pem: &str) -> Option<(&str, &str, &str)> {
-    pem.match_indices('-').find_map(|(start, _)| {
-        let found = &pem[start..];
-        let kind = [BEGIN, END]
-            .into_iter()
-            .find(|kind| found.starts_with(*kind))?;
-        let length = kind.len() + found[kind.len()..].find(['-', '\r', '\n'])?;
-        found[length..].starts_with("-----").then(|| {
-            let (boundary, after) = found.split_at(length + 5);
-            (&pem[..start], boundary, after)
-        })
-    })
 }
 
 #[cfg(test)]

@@ -6,10 +6,11 @@ use openraft::RaftSnapshotBuilder as _;
 use openraft::storage::RaftStateMachine as _;
 
 use super::*;
+use crate::SharedStore;
 use crate::epochs::store::EpochStore;
 use crate::state_machine::StateMachine;
 use agent_env::{Disk, File, MemoryDisk};
-use agent_state::{SharedStore, Store};
+use agent_state::Store;
 
 /// Error numbers of Linux.
 pub(crate) const EIO: i32 = 5;

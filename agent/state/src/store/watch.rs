@@ -1,16 +1,12 @@
-//! Publishes the store to readers, and wakes blocking queries.
+//! Which blocking queries a write wakes.
 //!
 //! Each blocking query waits for one topic: a key, a prefix, a row or a table. A write wakes only the queries whose topic
-//! it changes. This is the only file of the crate that uses an async runtime.
+//! it changes.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use tokio::runtime::Handle;
-use tokio::sync::mpsc::{self, UnboundedSender};
-use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use super::Store;
@@ -20,6 +16,9 @@ use super::query::Query;
 /// Most topics recorded between two publications; with more, every query is woken. Only a log replay reaches this, and it
 /// has no waiters.
 const CHANGED_TOPICS_MAX: usize = 4096;
+
+/// A place in a wait list, for [`WaitLists::leave`].
+pub struct Ticket(Topic);
 
 /// What a blocking query waits for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -200,230 +199,68 @@ impl ChangedTopics {
     }
 }
 
-/// The published version of the store, with the queries that wait for a change.
-pub struct SharedStore {
-    store: ArcSwap<Store>,
-    /// The version right after the last `Noop`, until it is released. Servers compare their state by it.
-    checkpoint: watch::Sender<Option<Arc<Store>>>,
-    wait_lists: Mutex<WaitLists>,
-    /// Channel to the task that wakes waiters. Started by the first waiter.
-    woken: OnceLock<UnboundedSender<Vec<Arc<Notify>>>>,
+/// What a store has to publish.
+pub struct Changes {
+    topics: ChangedTopics,
+    /// The version right after the last `Noop`, if one was applied. Servers compare their state by it.
+    pub checkpoint: Option<Arc<Store>>,
 }
 
-impl SharedStore {
-    /// Publishes the initial version.
-    pub fn new(mut store: Store) -> Self {
-        store.changed_topics = ChangedTopics::default();
-        Self {
-            store: ArcSwap::from_pointee(store),
-            checkpoint: watch::Sender::new(None),
-            wait_lists: Mutex::default(),
-            woken: OnceLock::new(),
+impl Store {
+    /// Takes out the changes since the last call.
+    pub fn take_changes(&mut self) -> Changes {
+        Changes {
+            topics: std::mem::take(&mut self.changed_topics),
+            checkpoint: self.checkpoint.take(),
         }
     }
 
-    /// The current version. It does not change while it is held.
-    pub fn load(&self) -> Arc<Store> {
-        self.store.load_full()
-    }
-
-    /// The version at exactly this log index, if it is the current one or the checkpoint.
-    pub fn at(&self, index: u64) -> Option<Arc<Store>> {
-        let versions = [Some(self.load()), self.checkpoint.borrow().clone()];
-        let mut versions = versions.into_iter().flatten();
-        versions.find(|store| store.last_index() == index)
-    }
-
-    /// Log index of the checkpoint: of the last `Noop`, unless that is released.
-    pub fn checkpoint_index(&self) -> Option<u64> {
-        let checkpoint = self.checkpoint.borrow();
-        checkpoint.as_ref().map(|store| store.last_index())
-    }
-
-    /// Waits until there is a checkpoint, and returns its log index.
-    pub async fn wait_for_checkpoint(&self) -> u64 {
-        let mut changes = self.checkpoint.subscribe();
-        loop {
-            if let Some(index) = self.checkpoint_index() {
-                return index;
-            }
-            // The sender is part of `self`, so this cannot fail.
-            let _ = changes.changed().await;
-        }
-    }
-
-    /// Takes the checkpoint out, if it is the one at this log index.
-    pub fn release_checkpoint(&self, index: u64) -> Option<Arc<Store>> {
-        let mut released = None;
-        self.checkpoint.send_if_modified(|checkpoint| {
-            released = checkpoint.take_if(|store| store.last_index() == index);
-            false
-        });
-        released
-    }
-
-    /// Publishes the writer's store and wakes the queries whose topics changed.
-    ///
-    /// Call it once per batch of applied commands, before the proposers are answered, so that clients can read their own
-    /// writes.
-    pub fn publish(&self, store: &mut Store) {
-        let changed_topics = std::mem::take(&mut store.changed_topics);
-        if let Some(checkpoint) = store.checkpoint.take() {
-            self.checkpoint.send_replace(Some(checkpoint));
-        }
-        // Store first: whoever joins a wait list after the lock below then sees the new version.
-        self.store.store(Arc::new(store.clone()));
-        let woken = self.wait_lists().affected(&changed_topics);
-        if woken.is_empty() {
-            return;
-        }
-        match self.woken.get() {
-            Some(waker) => {
-                if let Err(unsent) = waker.send(woken) {
-                    notify(unsent.0);
-                }
-            }
-            None => notify(woken),
-        }
-    }
-
-    /// Publishes a store from a snapshot, whose indexes may be lower. Every [`SharedStore::changed`] returns.
-    pub fn replace(&self, store: &mut Store) {
-        store.changed_topics = ChangedTopics::everything();
-        self.wait_lists().replaced += 1;
-        self.publish(store);
-    }
-
-    /// Waits until the query's answer may have changed at an index above `beyond`.
-    ///
-    /// Returns at once if it has, so that a publication between the caller's read and this call is not missed. Cancel safe.
-    /// Has no timeout of its own.
-    pub fn changed(&self, query: &Query, beyond: u64) -> impl Future<Output = ()> + Send {
-        self.wait(query, beyond, true)
-    }
-
-    /// As [`SharedStore::changed`], but not one of [`SharedStore::waiting`]: for tasks of this program, and for a query that
-    /// waits for something else, too, and counts there.
-    pub fn changed_uncounted(&self, query: &Query, beyond: u64) -> impl Future<Output = ()> + Send {
-        self.wait(query, beyond, false)
-    }
-
-    async fn wait(&self, query: &Query, beyond: u64, counts: bool) {
-        // Waking ten thousand waiters from another thread takes as many messages to their runtime. So the writer sends one
-        // message, and a task on the runtime wakes them.
-        if self.woken.get().is_none()
-            && let Ok(runtime) = Handle::try_current()
-        {
-            self.woken.get_or_init(|| {
-                let (waker, mut woken) = mpsc::unbounded_channel();
-                runtime.spawn(async move {
-                    while let Some(wait_lists) = woken.recv().await {
-                        notify(wait_lists);
-                    }
-                });
-                waker
-            });
-        }
-        let waiter = self.join(Topic::of(query), counts);
-        loop {
-            // Registers before it checks the index, or a publication in between would be lost.
-            let notified = waiter.wait_list.notified();
-            if self.store.load().changed_index(query) > beyond {
-                return;
-            }
-            notified.await;
-            if self.wait_lists().replaced != waiter.replaced {
-                return;
-            }
-        }
-    }
-
-    /// Number of waiting queries, for metrics.
-    pub fn waiting(&self) -> usize {
-        self.wait_lists().waiting
-    }
-
-    fn join(&self, topic: Topic, counts: bool) -> Waiter<'_> {
-        let mut wait_lists = self.wait_lists();
-        wait_lists.waiting += usize::from(counts);
-        Waiter {
-            shared: self,
-            counts,
-            wait_list: wait_lists.join(&topic),
-            replaced: wait_lists.replaced,
-            topic,
-        }
-    }
-
-    fn wait_lists(&self) -> MutexGuard<'_, WaitLists> {
-        // No code under the lock panics halfway through a change.
-        self.wait_lists
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    /// Makes the next [`Changes`] affect every topic.
+    pub fn mark_all_changed(&mut self) {
+        self.changed_topics = ChangedTopics::everything();
     }
 }
 
-fn notify(wait_lists: Vec<Arc<Notify>>) {
-    for wait_list in wait_lists {
-        wait_list.notify_waiters();
-    }
-}
-
-/// A registered waiter. Dropping it leaves the wait list.
-struct Waiter<'a> {
-    shared: &'a SharedStore,
-    topic: Topic,
-    wait_list: Arc<Notify>,
-    /// [`WaitLists::replaced`] when it joined.
-    replaced: u64,
-    /// Whether it is one of [`WaitLists::waiting`].
-    counts: bool,
-}
-
-impl Drop for Waiter<'_> {
-    fn drop(&mut self) {
-        let mut wait_lists = self.shared.wait_lists();
-        wait_lists.waiting -= usize::from(self.counts);
-        wait_lists.leave(&self.topic);
-    }
-}
-
-/// The wait lists of all topics that have waiters.
+/// The wait lists of all topics that have waiters. The waiters of a topic share one `N`, by which they are notified.
 #[derive(Default)]
-struct WaitLists {
-    by_topic: BTreeMap<Topic, WaitList>,
+pub struct WaitLists<N> {
+    by_topic: BTreeMap<Topic, WaitList<N>>,
     /// Number of watched prefixes by length. A written key is looked up once per length.
     prefix_lengths: BTreeMap<usize, usize>,
-    /// Number of waiting queries.
-    waiting: usize,
-    /// Number of times the whole store was replaced.
-    replaced: u64,
 }
 
-struct WaitList {
-    notify: Arc<Notify>,
+struct WaitList<N> {
+    notify: Arc<N>,
     waiting: usize,
 }
 
-impl WaitLists {
-    fn join(&mut self, topic: &Topic) -> Arc<Notify> {
-        if let Some(wait_list) = self.by_topic.get_mut(topic) {
+impl<N: Default> WaitLists<N> {
+    /// Adds a waiter for changes of the answer to `query`.
+    pub fn join(&mut self, query: &Query) -> (Ticket, Arc<N>) {
+        let topic = Topic::of(query);
+        if let Some(wait_list) = self.by_topic.get_mut(&topic) {
             wait_list.waiting += 1;
-            return wait_list.notify.clone();
+            return (Ticket(topic), wait_list.notify.clone());
         }
-        if let Topic::Prefix(prefix) = topic {
+        if let Topic::Prefix(prefix) = &topic {
             *self.prefix_lengths.entry(prefix.len()).or_default() += 1;
         }
-        let notify = Arc::new(Notify::new());
+        let notify = Arc::<N>::default();
         let wait_list = WaitList {
             notify: notify.clone(),
             waiting: 1,
         };
         self.by_topic.insert(topic.clone(), wait_list);
-        notify
+        (Ticket(topic), notify)
     }
 
-    fn leave(&mut self, topic: &Topic) {
+    /// Whether nothing is kept for any waiter.
+    pub fn is_empty(&self) -> bool {
+        self.by_topic.is_empty() && self.prefix_lengths.is_empty()
+    }
+
+    /// Removes a waiter.
+    pub fn leave(&mut self, Ticket(topic): &Ticket) {
         let Some(wait_list) = self.by_topic.get_mut(topic) else {
             return;
         };
@@ -443,7 +280,8 @@ impl WaitLists {
     }
 
     /// The wait lists of the changed topics. May contain duplicates.
-    fn affected(&self, changed_topics: &ChangedTopics) -> Vec<Arc<Notify>> {
+    pub fn affected(&self, changes: &Changes) -> Vec<Arc<N>> {
+        let changed_topics = &changes.topics;
         if self.by_topic.is_empty() {
             return Vec::new();
         }
@@ -489,4 +327,18 @@ impl WaitLists {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_many_changes_affect_every_topic_and_are_not_kept() {
+        let mut store = Store::default();
+        let mut wait_lists = WaitLists::<()>::default();
+        wait_lists.join(&Query::Sessions);
+        store.changed_topics.nodes();
+        assert!(wait_lists.affected(&store.take_changes()).is_empty());
+        (0..=CHANGED_TOPICS_MAX).for_each(|_| store.changed_topics.nodes());
+        assert!(store.changed_topics.topics.is_empty());
+        assert_eq!(wait_lists.affected(&store.take_changes()).len(), 1);
+    }
+}

@@ -235,22 +235,3 @@ proptest! {
         }
     }
 }
-
-#[test]
-fn the_state_after_a_noop_is_kept_although_its_batch_goes_on() {
-    let shared = SharedStore::new(Store::default());
-    let mut f = Fixture::new();
-    f.set("a", "before");
-    f.apply(Command::Noop);
-    let expected = f.store.clone();
-    f.set("a", "after");
-    shared.publish(&mut f.store);
-    assert_eq!(shared.at(2).as_deref(), Some(&expected));
-    assert_eq!(shared.at(3).as_deref(), Some(&f.store));
-    assert_eq!(shared.at(1), None);
-
-    assert_eq!(shared.release_checkpoint(1), None);
-    assert!(shared.release_checkpoint(2).is_some());
-    shared.publish(&mut f.store);
-    assert_eq!(shared.at(2), None);
-}

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::*;
-use crate::{
+use agent_state::{
     Check, CheckStatus, Command, KvCommand, KvOp, KvWrite, Node, Register, SERF_HEALTH, Stamped,
 };
 
@@ -143,7 +143,7 @@ fn write_wakes_only_its_key_and_prefixes() {
     }
     drop(waiters);
     assert_eq!(shared.waiting(), 0);
-    assert!(shared.wait_lists().prefix_lengths.is_empty());
+    assert!(shared.waiters().lists.is_empty());
 }
 
 #[test]
@@ -233,19 +233,22 @@ fn replaced_store_wakes_every_query_even_with_lower_indexes() {
 }
 
 #[test]
-fn too_many_changes_wake_every_query() {
+fn the_state_after_a_noop_is_kept_although_its_batch_goes_on() {
+    let shared = SharedStore::new(Store::default());
     let mut store = Store::default();
-    let shared = SharedStore::new(store.clone());
-    let query = get("last");
-    let mut waiter = pin!(shared.changed(&query, 1));
-    assert!(!ready(waiter.as_mut()));
-    for i in 0..=CHANGED_TOPICS_MAX {
-        set(&mut store, &format!("k{i}"), "");
-    }
-    set(&mut store, "last", "");
-    assert!(store.changed_topics.everything && store.changed_topics.keys.is_empty());
+    set(&mut store, "a", "before");
+    apply(&mut store, Command::Noop);
+    let expected = store.clone();
+    set(&mut store, "a", "after");
     shared.publish(&mut store);
-    assert!(ready(waiter.as_mut()));
+    assert_eq!(shared.at(2).as_deref(), Some(&expected));
+    assert_eq!(shared.at(3).as_deref(), Some(&store));
+    assert_eq!(shared.at(1), None);
+
+    assert_eq!(shared.release_checkpoint(1), None);
+    assert!(shared.release_checkpoint(2).is_some());
+    shared.publish(&mut store);
+    assert_eq!(shared.at(2), None);
 }
 
 #[test]

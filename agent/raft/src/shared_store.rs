@@ -1,0 +1,210 @@
+//! Publishes the store to readers, and wakes blocking queries.
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use arc_swap::ArcSwap;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{self, UnboundedSender};
+use tokio::sync::{Notify, watch};
+
+use agent_state::{Query, Store, Ticket, WaitLists};
+
+/// The published version of the store, with the queries that wait for a change.
+pub struct SharedStore {
+    store: ArcSwap<Store>,
+    /// The version right after the last `Noop`, until it is released. Servers compare their state by it.
+    checkpoint: watch::Sender<Option<Arc<Store>>>,
+    waiters: Mutex<Waiters>,
+    /// Channel to the task that wakes waiters. Started by the first waiter.
+    woken: OnceLock<UnboundedSender<Vec<Arc<Notify>>>>,
+}
+
+impl SharedStore {
+    /// Publishes the initial version.
+    pub fn new(mut store: Store) -> Self {
+        store.take_changes();
+        Self {
+            store: ArcSwap::from_pointee(store),
+            checkpoint: watch::Sender::new(None),
+            waiters: Mutex::default(),
+            woken: OnceLock::new(),
+        }
+    }
+
+    /// The current version. It does not change while it is held.
+    pub fn load(&self) -> Arc<Store> {
+        self.store.load_full()
+    }
+
+    /// The version at exactly this log index, if it is the current one or the checkpoint.
+    pub fn at(&self, index: u64) -> Option<Arc<Store>> {
+        let versions = [Some(self.load()), self.checkpoint.borrow().clone()];
+        let mut versions = versions.into_iter().flatten();
+        versions.find(|store| store.last_index() == index)
+    }
+
+    /// Log index of the checkpoint: of the last `Noop`, unless that is released.
+    pub fn checkpoint_index(&self) -> Option<u64> {
+        let checkpoint = self.checkpoint.borrow();
+        checkpoint.as_ref().map(|store| store.last_index())
+    }
+
+    /// Waits until there is a checkpoint, and returns its log index.
+    pub async fn wait_for_checkpoint(&self) -> u64 {
+        let mut changes = self.checkpoint.subscribe();
+        loop {
+            if let Some(index) = self.checkpoint_index() {
+                return index;
+            }
+            // The sender is part of `self`, so this cannot fail.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// Takes the checkpoint out, if it is the one at this log index.
+    pub fn release_checkpoint(&self, index: u64) -> Option<Arc<Store>> {
+        let mut released = None;
+        self.checkpoint.send_if_modified(|checkpoint| {
+            released = checkpoint.take_if(|store| store.last_index() == index);
+            false
+        });
+        released
+    }
+
+    /// Publishes the writer's store and wakes the queries whose topics changed.
+    ///
+    /// Call it once per batch of applied commands, before the proposers are answered, so that clients can read their own
+    /// writes.
+    pub fn publish(&self, store: &mut Store) {
+        let mut changes = store.take_changes();
+        if let Some(checkpoint) = changes.checkpoint.take() {
+            self.checkpoint.send_replace(Some(checkpoint));
+        }
+        // Store first: whoever joins a wait list after the lock below then sees the new version.
+        self.store.store(Arc::new(store.clone()));
+        let woken = self.waiters().lists.affected(&changes);
+        if woken.is_empty() {
+            return;
+        }
+        match self.woken.get() {
+            Some(waker) => {
+                if let Err(unsent) = waker.send(woken) {
+                    notify(unsent.0);
+                }
+            }
+            None => notify(woken),
+        }
+    }
+
+    /// Publishes a store from a snapshot, whose indexes may be lower. Every [`SharedStore::changed`] returns.
+    pub fn replace(&self, store: &mut Store) {
+        store.mark_all_changed();
+        self.waiters().replaced += 1;
+        self.publish(store);
+    }
+
+    /// Waits until the query's answer may have changed at an index above `beyond`.
+    ///
+    /// Returns at once if it has, so that a publication between the caller's read and this call is not missed. Cancel safe.
+    /// Has no timeout of its own.
+    pub fn changed(&self, query: &Query, beyond: u64) -> impl Future<Output = ()> + Send {
+        self.wait(query, beyond, true)
+    }
+
+    /// As [`SharedStore::changed`], but not one of [`SharedStore::waiting`]: for tasks of this program, and for a query that
+    /// waits for something else, too, and counts there.
+    pub fn changed_uncounted(&self, query: &Query, beyond: u64) -> impl Future<Output = ()> + Send {
+        self.wait(query, beyond, false)
+    }
+
+    async fn wait(&self, query: &Query, beyond: u64, counts: bool) {
+        // Waking ten thousand waiters from another thread takes as many messages to their runtime. So the writer sends one
+        // message, and a task on the runtime wakes them.
+        if self.woken.get().is_none()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            self.woken.get_or_init(|| {
+                let (waker, mut woken) = mpsc::unbounded_channel();
+                runtime.spawn(async move {
+                    while let Some(wait_lists) = woken.recv().await {
+                        notify(wait_lists);
+                    }
+                });
+                waker
+            });
+        }
+        let waiter = self.join(query, counts);
+        loop {
+            // Registers before it checks the index, or a publication in between would be lost.
+            let notified = waiter.wait_list.notified();
+            if self.store.load().changed_index(query) > beyond {
+                return;
+            }
+            notified.await;
+            if self.waiters().replaced != waiter.replaced {
+                return;
+            }
+        }
+    }
+
+    /// Number of waiting queries, for metrics.
+    pub fn waiting(&self) -> usize {
+        self.waiters().waiting
+    }
+
+    fn join(&self, query: &Query, counts: bool) -> Waiter<'_> {
+        let mut waiters = self.waiters();
+        waiters.waiting += usize::from(counts);
+        let (ticket, wait_list) = waiters.lists.join(query);
+        Waiter {
+            shared: self,
+            counts,
+            wait_list,
+            replaced: waiters.replaced,
+            ticket,
+        }
+    }
+
+    fn waiters(&self) -> MutexGuard<'_, Waiters> {
+        // No code under the lock panics halfway through a change.
+        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn notify(wait_lists: Vec<Arc<Notify>>) {
+    for wait_list in wait_lists {
+        wait_list.notify_waiters();
+    }
+}
+
+/// A registered waiter. Dropping it leaves the wait list.
+struct Waiter<'a> {
+    shared: &'a SharedStore,
+    ticket: Ticket,
+    wait_list: Arc<Notify>,
+    /// [`Waiters::replaced`] when it joined.
+    replaced: u64,
+    /// Whether it is one of [`Waiters::waiting`].
+    counts: bool,
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        let mut waiters = self.shared.waiters();
+        waiters.waiting -= usize::from(self.counts);
+        waiters.lists.leave(&self.ticket);
+    }
+}
+
+/// The queries that wait.
+#[derive(Default)]
+struct Waiters {
+    lists: WaitLists<Notify>,
+    /// Number of waiting queries.
+    waiting: usize,
+    /// Number of times the whole store was replaced.
+    replaced: u64,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,107 @@
+//! Reads PEM text as people copy and join it.
+
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::{Error as PemError, PemObject as _};
+
+/// The problem of a text without a certificate.
+pub const NONE: &str = "there is no certificate in it";
+
+/// Checks that a PEM text has CA certificates.
+///
+/// # Errors
+/// The problem.
+pub fn check_authorities(pem: &str) -> Result<(), String> {
+    let check = |root: &CertificateDer<'_>| match webpki::anchor_from_trusted_cert(root) {
+        Ok(_) => Ok(()),
+        Err(error) => Err(format!("a certificate is invalid: {error}")),
+    };
+    let checked = certificates(pem).and_then(|roots| roots.iter().try_for_each(check));
+    checked.map_err(|why| format!("the authorities cannot be used: {why}"))
+}
+
+/// Parses the certificates in a PEM text, at least one.
+///
+/// # Errors
+/// The problem of the first invalid certificate, or that there is none.
+pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let all = all(pem)?;
+    match all.is_empty() {
+        true => Err(NONE.to_owned()),
+        false => Ok(all),
+    }
+}
+
+/// Parses the certificates in a PEM text; there may be none.
+///
+/// # Errors
+/// The problem of the first invalid certificate.
+pub fn all(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let pem = normalize(pem);
+    CertificateDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|error| format!("it is not in PEM form: {}", reason(&error, &pem)))
+}
+
+/// Why a normalized PEM text cannot be used. The library's own message contains bytes of the text, which may be a key.
+pub fn reason(error: &PemError, pem: &str) -> String {
+    let damaged = "it is damaged: copy the whole file again";
+    match error {
+        PemError::NoItemsFound => {
+            let mut labels = pem.lines().filter_map(|line| line.strip_prefix(BEGIN));
+            match labels.next() {
+                Some(label) => format!("there is none, only {}", label.trim_end_matches('-')),
+                None => "there is none".to_owned(),
+            }
+        }
+        PemError::MissingSectionEnd { .. } => format!("a line {END}...----- is missing: {damaged}"),
+        _ => damaged.to_owned(),
+    }
+}
+
+/// Puts each `-----BEGIN ...-----` and `-----END ...-----` on a line of its own, without which parsers skip the
+/// certificate silently. Text that is in order stays as it is.
+///
+/// Such texts were joined without a line end or with a byte-order mark between them, are indented, or were copied as one
+/// line, with spaces or `\n` for line ends.
+pub fn normalize(pem: &str) -> String {
+    let pem = pem.replace("\\r", "").replace("\\n", "\n");
+    let mut lines = String::with_capacity(pem.len() + 1);
+    let mut rest = pem.as_str();
+    while let Some((before, boundary, after)) = split_at_boundary(rest) {
+        if boundary.starts_with(END) {
+            for word in before.split_whitespace() {
+                lines.push_str(word);
+                lines.push('\n');
+            }
+        } else {
+            lines.push_str(before.trim_end_matches([' ', '\t', '\u{feff}']));
+            if !lines.is_empty() && !lines.ends_with('\n') {
+                lines.push('\n');
+            }
+        }
+        lines.push_str(boundary);
+        lines.push('\n');
+        rest = after.strip_prefix('\r').unwrap_or(after);
+        rest = rest.strip_prefix('\n').unwrap_or(rest);
+    }
+    lines.push_str(rest);
+    lines
+}
+
+const BEGIN: &str = "-----BEGIN ";
+const END: &str = "-----END ";
+
+/// The text before the first boundary, the boundary, and the text after it.
+fn split_at_boundary(pem: &str) -> Option<(&str, &str, &str)> {
+    pem.match_indices('-').find_map(|(start, _)| {
+        let found = &pem[start..];
+        let kind = [BEGIN, END]
+            .into_iter()
+            .find(|kind| found.starts_with(*kind))?;
+        let length = kind.len() + found[kind.len()..].find(['-', '\r', '\n'])?;
+        found[length..].starts_with("-----").then(|| {
+            let (boundary, after) = found.split_at(length + 5);
+            (&pem[..start], boundary, after)
+        })
+    })
+}
