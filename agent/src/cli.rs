@@ -13,7 +13,7 @@ use clap::ValueEnum;
 use clap::builder::PossibleValue;
 
 mod acl;
-mod agent;
+pub(crate) mod agent;
 mod api;
 mod catalog;
 mod child_process;

@@ -1,18 +1,18 @@
 //! The HTTP API under `/v1`: Consul's paths, codes, headers and texts.
 //!
 //! To add a route:
-//! 1. `route.rs`: add its path and methods to the table, and a variant to the enum of its family.
-//! 2. `authorization.rs`: say who checks its permission. What this agent checks has its permission there. A route that
+//! 1. `server/route.rs`: add its path and methods to the table, and a variant to the enum of its family.
+//! 2. `server/authorization.rs`: say who checks its permission. What this agent checks has its permission there. A route that
 //!    reads or changes the cluster's state is `CheckedByServer`: its permission belongs to the query or command that it
 //!    sends, in `agent/acl/src/query_permissions.rs` and `command_permissions.rs`.
-//! 3. `dispatch.rs`: call its handler from the function of its family.
-//! 4. Write the handler in the file of the family, such as `catalog.rs`, and its test in `tests/`.
+//! 3. `server/dispatch.rs`: call its handler from the function of its family.
+//! 4. Write the handler in the file of the family, such as `endpoints/catalog.rs`, and its test in `tests/`.
 //! 5. Add a row to the table of permissions in `tests/acl/matrix.rs`, and one to the compatibility table in
 //!    `tests/clients/compatibility/http.rs`.
 //!
 //! The API uses the rest of the node only through [`Api`]. It has no router library, because Consul matches the decoded
 //! path, answers a wrong method with its own body and `Allow` header, and labels metrics with the endpoint's pattern.
-//! HTTP/1 is implemented in `http1.rs`, which explains why. Paths outside the API belong to the web interface, in `pages.rs`.
+//! HTTP/1 is implemented in `server/http1.rs`, which explains why. Paths outside the API belong to the web interface, in `pages.rs`.
 
 use std::collections::BTreeMap;
 
@@ -21,64 +21,29 @@ use futures::stream::BoxStream;
 
 use crate::node::Gauge;
 
-mod acl;
-mod agent;
 mod api;
-mod authorization;
-mod autopilot;
 mod blocking;
-mod catalog;
-mod config;
-mod connect;
-mod connection;
-mod coordinate;
-mod cross_origin;
-mod datacenter;
-mod dispatch;
+mod endpoints;
 mod error;
-mod event;
-mod gzip;
-mod health;
-mod host;
-mod http1;
-mod in_process;
-mod intentions;
 mod json;
 mod key_names;
-mod keyring;
-mod kv;
-mod listen;
-mod local;
-mod mesh;
 mod near_sort;
 mod pages;
-mod query;
-mod raft;
 mod request;
 mod response;
 mod response_cache;
-mod restrictions;
 mod result_filter;
-mod route;
 mod server;
-mod session;
 mod settings;
-mod snapshot;
-mod status;
-mod tokens;
-mod txn;
-mod ui;
-mod unsupported;
-mod usage;
 mod views;
 
 #[cfg(test)]
 mod tests;
 
 pub use api::Api;
-pub use in_process::InProcess;
-pub use listen::{BindError, UnixSocket, bind};
-pub use route::{endpoint_of, endpoints};
+pub use server::in_process::InProcess;
+pub use server::listen::{BindError, UnixSocket, bind};
+pub use server::route::{endpoint_of, endpoints};
 pub use server::{Parts, Server};
 pub(crate) use settings::debug_config;
 pub use settings::{Build, Settings};

@@ -1,34 +1,45 @@
 //! The node of this project: consensus, gossip, state, HTTP API and command line.
 //!
 //! One process is either a *server*, which takes part in Raft and holds the state, or a *client*, which only
-//! gossips and forwards. Layers, each knowing only those below it, are drawn in `docs/architecture.md`.
+//! gossips and forwards. The modules are in reading order; `docs/architecture.md` draws them.
 
-mod bootstrap;
-pub mod ca;
+// From the command line to a running agent.
 pub mod cli;
 pub mod config;
+mod daemon;
+
+// What users call.
+pub mod dns;
+pub mod http;
+
+// The node behind both, and the requests between nodes.
+pub mod node;
+pub mod rpc;
+
+// What a server decides.
+mod bootstrap;
+pub mod ca;
+pub mod leader;
+pub mod prepared;
+
+// What every agent does on its machine.
+mod discovery;
+pub mod events;
+pub mod local;
+pub mod service_definition;
+pub mod watch;
+
+// Shared by the above.
 mod connection_limit;
 mod consul_snapshot;
 mod data_dir;
-mod discovery;
-pub mod dns;
-pub mod events;
 mod formats;
-pub mod http;
-pub mod leader;
-pub mod local;
 pub mod log;
 pub mod metrics;
-pub mod node;
-pub mod prepared;
 mod process_group;
-pub mod rate;
-pub mod rpc;
-pub mod service_definition;
 pub mod sockaddr;
 pub mod tls;
 mod translate;
-pub mod watch;
 
 /// The HTTP client, under the path that programs know.
 pub use agent_client as client;
@@ -43,4 +54,14 @@ pub const BUILD: &str = "1.19.0:";
 pub const REVISION: &str = match option_env!("AGENT_REVISION") {
     Some(revision) => revision,
     None => "",
+};
+
+/// Version of this program itself.
+pub const AGENT_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Date of the built commit in RFC 3339 format, unless `AGENT_BUILD_DATE` overrides it at compile time. The epoch if
+/// neither is known.
+pub const BUILD_DATE: &str = match option_env!("AGENT_BUILD_DATE") {
+    Some(date) => date,
+    None => "1970-01-01T00:00:00Z",
 };

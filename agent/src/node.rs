@@ -3,8 +3,7 @@
 mod access;
 mod affiliation;
 mod alarms;
-mod certify;
-mod connect;
+mod certificates;
 mod coordinate;
 mod datacenter_replication;
 mod disk_full;
@@ -16,21 +15,17 @@ mod join_again;
 mod keyring;
 mod leadership;
 mod leave;
+mod limits;
 mod listen;
 mod local;
 mod login;
 mod member_metrics;
 mod observations;
-mod own_certificate;
-mod rate_limit_entries;
-mod rates;
 mod ready;
 pub(crate) mod remote_exec;
-mod request_limit;
 mod route;
 mod server_addresses;
 mod snapshot;
-mod source_rates;
 mod start;
 mod state_check;
 #[cfg(test)]
@@ -117,9 +112,9 @@ struct Inner {
     local: Local,
     /// User events that this agent received.
     events: Events,
-    request_limit: request_limit::RequestLimit,
+    request_limit: limits::request_limit::RequestLimit,
     /// Rate limits of requests that are answered, and of those that are sent to servers.
-    rates: rates::Rates,
+    rates: limits::rates::Rates,
     /// Cache of service certificates that this agent requested.
     leaves: crate::ca::LeafCache,
     /// Why an `auto_encrypt` client has no certificate yet.

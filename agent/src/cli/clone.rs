@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 use uuid::Uuid;
 
-use super::agent::lock_data_dir;
 use super::{CommandResult, Failure, Io, flags};
+use crate::daemon::lock_data_dir;
 use crate::data_dir::{self, BEFORE_CLONE, Role};
 use agent_env::Env;
 use agent_raft::Position;
@@ -101,6 +101,7 @@ fn check_directories(directories: &[PathBuf]) -> Result<(), Failure> {
 
 fn lock(directory: &Path) -> Result<std::fs::File, Failure> {
     lock_data_dir(directory, "stop it, or clone a copy of the directory")
+        .map_err(super::agent::startup_failure)
 }
 
 /// The directory with the highest last term, then index: by the rules of Raft it has every entry that any of the others

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use clap::{CommandFactory as _, Parser};
 
-use super::agent::flags as agent_flags;
 use super::snapshot::report::{write_failure, write_text};
 use super::{CommandResult, Failure, Io, flags, version};
 use crate::config::{self, Config, HttpAddress, Machine};
@@ -35,7 +34,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let normal = flags::normalise(args, &Flags::command(), agent_flags::kind)
+    let normal = flags::normalise(args, &Flags::command(), super::agent::kind)
         .map_err(|error| flags::explain::<Flags>("validate", &error))?;
     let flags: Flags = flags::parse_normal(&normal)?;
     if flags::on(flags.keys) {
@@ -63,7 +62,7 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>) -> CommandResult {
         .as_deref()
         .filter(|text| !text.is_empty());
     let format = format.map(str::parse).transpose().map_err(Failure::Usage)?;
-    let agent = agent_flags::parse(agent)?;
+    let agent = super::agent::parse(agent)?;
     let paths = [agent.paths.as_slice(), &flags.paths].concat();
     let loaded = config::files::read(&paths, format)
         .and_then(|files| config::load(&files, &agent.settings, &Machine::detect()))

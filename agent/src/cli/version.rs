@@ -4,17 +4,8 @@ use clap::Parser;
 use serde_json::{Value, json};
 
 use super::{CommandResult, Failure, Io, flags};
+pub use crate::{AGENT_VERSION, BUILD_DATE};
 use crate::{REVISION, VERSION, formats};
-
-/// Version of this program itself.
-pub const AGENT_VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// Date of the built commit in RFC 3339 format, unless `AGENT_BUILD_DATE` overrides it at compile time. The epoch if
-/// neither is known.
-pub const BUILD_DATE: &str = match option_env!("AGENT_BUILD_DATE") {
-    Some(date) => date,
-    None => "1970-01-01T00:00:00Z",
-};
 
 /// Lowest, default and highest version of Consul's gossip protocol that is supported.
 pub const PROTOCOLS: (u8, u8, u8) = (2, 2, 3);

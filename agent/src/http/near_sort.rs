@@ -44,7 +44,7 @@ impl NearSort {
                 let address = address.to_owned();
                 match read_now(server, params, Query::AddressOwners { address }).await? {
                     Answer::AddressOwners { nodes, .. } => caller = nodes,
-                    _ => return Err(super::catalog::unexpected()),
+                    _ => return Err(super::endpoints::catalog::unexpected()),
                 }
                 match caller.first() {
                     Some(caller) => &caller.node,
@@ -54,7 +54,7 @@ impl NearSort {
             node => node,
         };
         let Answer::Coordinates(rows) = read_now(server, params, Query::Coordinates).await? else {
-            return Err(super::catalog::unexpected());
+            return Err(super::endpoints::catalog::unexpected());
         };
         let places = rows.iter().map(|row| (row.node.as_str(), &row.place));
         Ok(Self(RttOrder::new(node, places)))

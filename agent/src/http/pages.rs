@@ -13,11 +13,12 @@ use hyper::StatusCode;
 use serde_json::json;
 
 use super::error::{Error, wrong_method};
-use super::http1::ENTITY_TAG;
 use super::request::Request;
 use super::response::{self, Body, Response, Value};
+use super::server::gzip;
+use super::server::http1::ENTITY_TAG;
 use super::server::now;
-use super::{Api, Server, Settings, gzip};
+use super::{Api, Server, Settings};
 use crate::config::UiConfig;
 
 mod built_in;

@@ -8,7 +8,7 @@ use hyper::{Method, StatusCode};
 
 use super::Settings;
 use super::error::Error;
-use super::http1::{BodyError, Http1Stream, RequestHead};
+use super::server::http1::{BodyError, Http1Stream, RequestHead};
 use agent_types::{Secret, go_bool, name};
 
 /// How long a client may take to send a body. The largest allowed body needs 9 KB/s.

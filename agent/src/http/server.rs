@@ -12,21 +12,34 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::authorization::{self, Permission};
-use super::datacenter::{Destination, destination};
+use super::endpoints::kv;
 use super::error::{Error, wrong_method};
-use super::http1::{Http1Stream, RequestHead};
 use super::request::{Params, Request};
 use super::response::{self, Response, Value};
 use super::response_cache::{ResponseCache, WeakResponseCache};
-use super::route::{self, ENDPOINTS, PathMatch, Route, match_path};
-use super::{Api, Process, Settings, connection, kv, listen, near_sort, pages, restrictions};
+use super::{Api, Process, Settings, near_sort, pages};
 use crate::connection_limit::{ConnectionLimit, ConnectionPermit, refuse};
 use crate::metrics::{Metrics, Timer};
 use crate::node;
 use agent_acl::SharedResolvedToken;
 use agent_env::{Env, Listener, Random};
 use agent_state::{Command, Outcome};
+use authorization::Permission;
+use datacenter::{Destination, destination};
+use http1::{Http1Stream, RequestHead};
+use route::{ENDPOINTS, PathMatch, Route, match_path};
+
+pub(super) mod authorization;
+pub(super) mod connection;
+pub(super) mod cross_origin;
+pub(super) mod datacenter;
+pub(super) mod dispatch;
+pub(super) mod gzip;
+pub(super) mod http1;
+pub(super) mod in_process;
+pub(super) mod listen;
+pub(super) mod restrictions;
+pub(super) mod route;
 
 /// Pause after a failed accept. The process is usually out of file descriptors, and an immediate retry would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{Error, Node, Reply, Server};
 use crate::ca;
 use crate::config::{DownPolicy, Tokens};
-use crate::rate::Operation;
+use crate::node::limits::Operation;
 use crate::rpc::{Answer, Request};
 use agent_acl::login::check_binding_rule;
 use agent_acl::replication::is_of_primary;

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use tokio::time::Instant;
 
 use super::{Error, Node};
-use crate::rate::Operation;
+use crate::node::limits::Operation;
 use crate::rpc::{Answer, PoolKeys, Request};
 use agent_gossip::{Gossip, KeyringOp, Member, Status};
 

@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::Node;
-use super::certify::CertificateRequests;
+use super::certificates::certify::CertificateRequests;
 use crate::connection_limit::{ConnectionLimit, HandshakeSlot, ServerPort};
 use crate::leader::peers::server_addr;
 use crate::rpc::{Request, Response};

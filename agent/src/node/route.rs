@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{Consistency, Error, Node, PeerRef, RaftServer, ReadOptions, Reply};
 use crate::leader::autopilot::ClusterHealth;
 use crate::leader::peers::server_addr;
-use crate::rate::Operation;
+use crate::node::limits::Operation;
 use crate::rpc::{Answer, Request, Response};
 use agent_raft as raft;
 use agent_raft::transport;

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{Error, Node, Server};
 use crate::leader::peers::server_addr;
-use crate::rate::Operation;
+use crate::node::limits::Operation;
 use crate::rpc::{Answer, Request, Response};
 use agent_client::archive::About;
 use agent_gossip::Status;

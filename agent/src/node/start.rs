@@ -150,7 +150,7 @@ pub(super) async fn start_speaking(
         }
     };
     let tokens = config.acl.tokens.clone();
-    let rates = super::rates::Rates::new(&config);
+    let rates = super::limits::rates::Rates::new(&config);
     let node = Node {
         inner: Arc::new(Inner {
             env,
@@ -165,7 +165,7 @@ pub(super) async fn start_speaking(
             token_cache: super::access::TokenCache::default(),
             local,
             events: crate::events::Events::default(),
-            request_limit: super::request_limit::RequestLimit::default(),
+            request_limit: super::limits::request_limit::RequestLimit::default(),
             rates,
             leaves: crate::ca::LeafCache::default(),
             certificate_error: arc_swap::ArcSwapOption::default(),

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Error, Node, remote_exec};
 use crate::events::{Events, Filters};
-use crate::rate::Operation;
+use crate::node::limits::Operation;
 use crate::rpc::Request;
 use agent_acl::{Access, Resource};
 use agent_gossip::UserEvent;

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{Error, Node};
 use crate::config::Config;
 use crate::leader::peers::server_addr;
-use crate::rate::Operation;
+use crate::node::limits::Operation;
 use crate::rpc::{Answer, Datacenter, Request};
 use agent_env::Env;
 use agent_gossip::affiliation::{CLUSTER, MEMBER_OF};

@@ -1,10 +1,10 @@
 //! How much memory a request takes that waits.
 
-use super::super::http1::Http1Stream;
-use super::super::kv;
 use super::super::request::Request;
-use super::super::route::{Catalog, Health, Route};
 use super::*;
+use crate::http::endpoints::kv;
+use crate::http::server::http1::Http1Stream;
+use crate::http::server::route::{Catalog, Health, Route};
 
 /// A blocking query.
 async fn query(path: &str) -> Request {

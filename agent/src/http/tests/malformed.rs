@@ -3,8 +3,8 @@
 
 use serde_json::Map;
 
-use super::super::route::{Agent, ENDPOINTS, Route};
 use super::*;
+use crate::http::server::route::{Agent, ENDPOINTS, Route};
 use agent_env::{Random as _, SeededRandom};
 use agent_state::Answer;
 

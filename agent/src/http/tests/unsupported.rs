@@ -2,7 +2,7 @@
 
 use super::pages::settings_with_page;
 use super::*;
-use crate::http::route::{ENDPOINTS, Route};
+use crate::http::server::route::{ENDPOINTS, Route};
 
 #[tokio::test]
 async fn acl_routes_report_that_acls_are_disabled() {

@@ -1,0 +1,225 @@
+//! Starts and stops an agent: files, threads, listeners, signals, reloads and the service manager.
+//!
+//! [`run`] has the order of the start. A new listener is bound and served in `api.rs`.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+
+use crate::config::{self, Config, FlagSettings, Format, Machine};
+use crate::log::{self, Log};
+use crate::node::{self, Node, Phase};
+use crate::{data_dir, dns, http};
+use agent_env::{Env, text_file};
+
+mod api;
+mod banner;
+mod files;
+mod lifecycle;
+mod owner;
+mod reload;
+mod runtime;
+mod service_manager;
+mod set_aside;
+mod shortage;
+mod signals;
+#[cfg(test)]
+mod tests;
+mod watches;
+
+use api::Bound;
+pub(crate) use files::lock_data_dir;
+use files::{PidFile, TemporaryDataDir};
+use lifecycle::{Ended, Running, run_until_exit};
+use reload::{Reloader, load};
+use runtime::RaftThread;
+use service_manager::ServiceManager;
+use signals::Signal;
+
+/// Longest time that a leave after a signal may take, in addition to `leave_drain_time`. Consul's limit is 15 s in
+/// total.
+const LEAVE_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// What the command line says about the configuration.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Options {
+    /// Configuration files and directories.
+    pub(crate) paths: Vec<PathBuf>,
+    pub(crate) format: Option<Format>,
+    pub(crate) settings: FlagSettings,
+    /// Name and value of the environment variable that `-bootstrap` requires.
+    pub(crate) permit: Option<(String, String)>,
+}
+
+/// Why an agent does not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    Config(#[from] config::Error),
+    #[error(transparent)]
+    Log(#[from] log::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("cannot {action} {path}: {source}")]
+    File {
+        action: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
+    #[error("data_dir \"{0}\" is not a directory")]
+    NotADirectory(PathBuf),
+    #[error("cannot use data_dir \"{path}\": {source}")]
+    DataDir { path: PathBuf, source: io::Error },
+    #[error("data_dir \"{path}\" is in use by another agent: {remedy}")]
+    InUse { path: PathBuf, remedy: &'static str },
+    #[error("Could not write pid file {path}: {source}")]
+    PidFile { path: PathBuf, source: io::Error },
+    /// The operator reads the owner from this sentence.
+    #[error(
+        "this volume has the data of ConsulCluster {owner}, not of {here}: confirm a clone or a move as its status says, \
+         or set spec.recovery.moveAside if the other servers have a leader"
+    )]
+    ForeignVolume { owner: String, here: String },
+    #[error("Error starting agent: {0}")]
+    Start(#[from] StartError),
+}
+
+/// Why the listeners or the node do not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    #[error("{0}")]
+    Http(#[from] http::BindError),
+    #[error("{0}")]
+    Dns(#[from] dns::BindError),
+    #[error("{0}")]
+    Node(#[from] node::StartError),
+}
+
+/// Runs an agent until it leaves or is stopped, and returns the exit code. `out` gets the banner, and `variable` reads
+/// the environment.
+pub(crate) fn run(
+    flags: Options,
+    out: &mut dyn Write,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<u8, Error> {
+    agent_env::raise_descriptor_limit();
+    let machine = Machine::detect();
+    let loaded = load(&flags, &machine)?;
+    let config = loaded.config;
+    let _temporary = TemporaryDataDir::create(&config)?;
+    let remedy = "stop it, or give this one a data_dir of its own";
+    let _lock = lock_data_dir(&config.data_dir, remedy)?;
+    let finished = data_dir::finish(&Env::real(), &config.data_dir);
+    finished.map_err(failed("complete the clone in", &config.data_dir))?;
+    let log = shortage::retry(|| Log::install(&config.log))?;
+    let _pid_file = PidFile::write(&config)?;
+    let node_id = text_file::read(config.data_dir.join("node-id")).ok();
+    let banner = banner::print(&config, node_id.as_deref().map(str::trim));
+    out.write_all(banner.as_bytes())?;
+    out.flush()?;
+    for warning in &loaded.warnings {
+        tracing::warn!(target: "agent", "{warning}");
+    }
+    set_aside::if_ordered(&config)?;
+    let main = shortage::retry(runtime::main)?;
+    if config.server {
+        let (env, here) = (Env::real(), owner::of_pod(variable));
+        main.block_on(async {
+            owner::clone_if_ordered(&env, &config, here.as_deref()).await?;
+            match &here {
+                Some(here) => owner::bind(&env, &config.data_dir, here, &flags.paths).await,
+                None => Ok(()),
+            }
+        })?;
+    }
+    let raft = match config.server {
+        true => Some(shortage::retry(RaftThread::start)?),
+        false => None,
+    };
+    let service_manager = ServiceManager::at(std::env::var_os(service_manager::SOCKET));
+    let reloader = Reloader::new(flags, machine, log.clone(), service_manager, config);
+    main.block_on(serve(reloader, raft.as_ref().map(RaftThread::handle), log))
+}
+
+fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
+    let path = path.to_owned();
+    move |source| Error::File {
+        action,
+        path,
+        source,
+    }
+}
+
+async fn serve(reloader: Reloader, raft: Option<Handle>, log: Log) -> Result<u8, Error> {
+    // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
+    let mut signals = signals::listen()?;
+    let env = Env::real();
+    let starting = shortage::retry_async(async || start(&env, &reloader, raft.clone()).await);
+    let (node, bound) = tokio::select! {
+        started = starting => started?,
+        Some(signal) = interrupted(&mut signals) => {
+            tracing::info!(target: "agent", signal = signal.name(), "Caught while starting, exiting");
+            return Ok(1);
+        }
+    };
+    reloader.attach(node.clone());
+    let api = bound.serve(&node, env, log, reloader.clone());
+    tracing::info!(target: "agent", "Consul agent running!");
+    // Without waiting for other servers: a unit that joins only later would be killed and started again and again.
+    reloader.service_manager().ready();
+    let code = run_until_exit(&node, &mut signals, &reloader, LEAVE_TIME_MAX).await;
+    api.close().await;
+    tracing::info!(target: "agent", code, "Exit code");
+    Ok(code)
+}
+
+/// Binds the addresses of the API and starts the node. A client has no Raft, and uses the main runtime for all of it.
+async fn start(
+    env: &Env,
+    reloader: &Reloader,
+    raft: Option<Handle>,
+) -> Result<(Node, Bound), StartError> {
+    let config = Config::clone(&reloader.current());
+    let bound = api::bind(env, &config).await?;
+    let raft = raft.unwrap_or_else(Handle::current);
+    let node = node::start(env.clone(), config, raft).await?;
+    Ok((node, bound))
+}
+
+/// Waits for a signal that ends the process. SIGHUP is ignored, because the configuration has just been read.
+async fn interrupted(signals: &mut mpsc::Receiver<Signal>) -> Option<Signal> {
+    loop {
+        match signals.recv().await {
+            Some(Signal::Hangup) => {}
+            other => return other,
+        }
+    }
+}
+
+impl Running for Node {
+    async fn leave(&self) -> Result<(), String> {
+        Node::leave(self).await.map_err(|e| e.to_string())
+    }
+
+    async fn stop(&self) {
+        Node::stop(self).await;
+    }
+
+    async fn ended(&self) -> Ended {
+        let mut phase = self.phase();
+        loop {
+            match &*phase.borrow_and_update() {
+                Phase::Left => return Ended::Left,
+                Phase::Failed(_) => return Ended::Failed,
+                Phase::Running | Phase::Leaving => {}
+            }
+            if phase.changed().await.is_err() {
+                tracing::error!(target: "agent", "stopping: the node task has ended");
+                return Ended::Failed;
+            }
+        }
+    }
+}

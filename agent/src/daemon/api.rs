@@ -1,0 +1,170 @@
+//! HTTP API and DNS of a running agent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tracing::Level;
+
+use super::StartError;
+use super::reload::Reloader;
+use super::watches::Watches;
+use crate::config::Config;
+use crate::connection_limit::{LimitedListener, Protocol};
+use crate::dns;
+use crate::http::{self, Build, InProcess, Parts, Process, Server};
+use crate::log::{Log, Monitor};
+use crate::metrics::{self, Metrics};
+use crate::node::Node;
+use crate::tls::{Https, Tls};
+use crate::{BUILD_DATE, REVISION, VERSION};
+use agent_env::{Env, Listener};
+
+/// Longest time to finish responses after the node has stopped, such as the one to the request that asked for the leave.
+/// Blocking queries and log streams are cut off.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Sockets that are bound but not served yet. Connections wait.
+pub(super) struct Bound {
+    http: Vec<Box<dyn Listener>>,
+    https: Vec<Box<dyn Listener>>,
+    dns: dns::Bound,
+}
+
+/// The running API.
+pub(super) struct Api {
+    shutdown: CancellationToken,
+    task: JoinHandle<()>,
+    dns: JoinHandle<()>,
+    members: JoinHandle<()>,
+    watches: Watches,
+}
+
+/// Binds all addresses, before the node is started, so that an address in use is reported without side effects.
+pub(super) async fn bind(env: &Env, config: &Config) -> Result<Bound, StartError> {
+    let limited = |listeners: Vec<_>, protocol| {
+        let limit = |listener| LimitedListener::boxed(listener, env.net.descriptors(), protocol);
+        listeners.into_iter().map(limit).collect()
+    };
+    Ok(Bound {
+        http: limited(http::bind(&*env.net, &config.http).await?, Protocol::Http),
+        https: limited(http::bind(&*env.net, &config.https).await?, Protocol::Https),
+        dns: dns::bind(&*env.net, &config.dns.addresses).await?,
+    })
+}
+
+impl Bound {
+    pub(super) fn serve(self, node: &Node, env: Env, log: Log, reloader: Reloader) -> Api {
+        let shutdown = CancellationToken::new();
+        let config = reloader.current();
+        let build = Build {
+            version: VERSION,
+            revision: REVISION,
+            date: BUILD_DATE,
+        };
+        let settings = metrics::Settings {
+            host: config.metrics_host.clone(),
+            prometheus: config.prometheus,
+        };
+        let metrics = Arc::new(Metrics::new(Arc::clone(&env.clock), settings));
+        let dns = dns::Server::new(
+            node.clone(),
+            env.clone(),
+            dns::Settings::new(&config),
+            &metrics,
+            shutdown.clone(),
+        );
+        let dns = tokio::spawn(dns.run(self.dns));
+        node.measure_leader(&metrics);
+        node.count_requests(&metrics);
+        let members = tokio::spawn(node.clone().count_members(Arc::clone(&metrics)));
+        let (own_api, own_listener) = InProcess::new();
+        let watches = Watches::new(env.clone(), Arc::new(own_api));
+        reloader.attach_watches(watches.clone());
+        let server = Server::new(Parts {
+            api: node.clone(),
+            settings: http::Settings::new(&config, node.id(), build),
+            metrics,
+            env,
+            process: Arc::new(AgentProcess {
+                log,
+                reloader,
+                tls: Arc::clone(node.tls()),
+            }),
+            shutdown: shutdown.clone(),
+        });
+        let secured = self.https.into_iter().map(|listener| {
+            let https = Https::new(listener, Arc::clone(node.tls()));
+            Box::new(https) as Box<dyn Listener>
+        });
+        let listeners = self.http.into_iter().chain(secured).chain([own_listener]);
+        let task = tokio::spawn(server.run(listeners.collect()));
+        Api {
+            shutdown,
+            task,
+            dns,
+            members,
+            watches,
+        }
+    }
+}
+
+impl Api {
+    /// Stops accepting requests and waits up to [`CLOSE_TIME_MAX`] for the running ones.
+    pub(super) async fn close(self) {
+        // Handlers may still need the API.
+        self.watches.stop().await;
+        self.shutdown.cancel();
+        let task = self.task.abort_handle();
+        self.dns.abort();
+        self.members.abort();
+        if tokio::time::timeout(CLOSE_TIME_MAX, self.task)
+            .await
+            .is_err()
+        {
+            tracing::debug!(target: "http", "some requests were cut off");
+            task.abort();
+        }
+    }
+}
+
+/// What the API can ask of the process: its log, a reload, and changes of TLS.
+struct AgentProcess {
+    log: Log,
+    reloader: Reloader,
+    tls: Arc<Tls>,
+}
+
+impl Process for AgentProcess {
+    fn follow_log(&self, level: Level, json: bool) -> BoxStream<'static, Bytes> {
+        let monitor = self.log.monitor(level, json);
+        let lines = futures::stream::unfold(monitor, |mut monitor: Monitor| async {
+            let line = monitor.next().await?;
+            Some((Bytes::copy_from_slice(line.as_bytes()), monitor))
+        });
+        lines.boxed()
+    }
+
+    fn reload(&self) -> Result<(), String> {
+        self.reloader.reload()
+    }
+
+    fn debug_config(&self, settings: &http::Settings) -> serde_json::Value {
+        let config = self.reloader.current();
+        http::debug_config(&config, settings.node_id, settings.build)
+    }
+
+    fn tls_changes(&self) -> u64 {
+        self.tls.https_changes()
+    }
+
+    fn dashboards(&self) -> BTreeMap<String, String> {
+        let config = self.reloader.current();
+        config.ui_config.dashboard_url_templates.clone()
+    }
+}

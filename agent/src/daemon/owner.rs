@@ -1,0 +1,147 @@
+//! Binds the data of a server in a pod to the namespace and name of its ConsulCluster, so that a volume that was
+//! restored elsewhere is recognised before the agent sends a packet.
+//!
+//! The pod tells where it runs, because everything that the operator writes may have been copied with the volume.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::{Error, failed};
+use crate::config::Config;
+use crate::data_dir::{self, OWNER, Role};
+use agent_env::{Env, write_atomic};
+
+/// File in a configuration directory that confirms a move: the former owner, a space, and the new one. It is no
+/// configuration key, because agents of 0.2.0 would refuse that, and may be moved as they are.
+const MOVED: &str = "moved";
+
+/// `NAMESPACE/NAME` of the ConsulCluster whose server pod this is. `None` anywhere else.
+pub(super) fn of_pod(variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+    let (pod, number) = (variable("POD_NAME")?, variable("POD_NUMBER")?);
+    let name = pod.strip_suffix(&format!("-server-{number}"))?;
+    let namespace = variable("POD_NAMESPACE").or_else(|| {
+        let hosts = fs::read_to_string("/etc/hosts").ok()?;
+        namespace(&hosts, &format!("{pod}.{name}-server."))
+    })?;
+    Some(format!("{namespace}/{name}"))
+}
+
+/// The kubelet lists the pod of a StatefulSet in its hosts file as `POD.SERVICE.NAMESPACE.svc.DOMAIN`.
+fn namespace(hosts: &str, pod_and_service: &str) -> Option<String> {
+    hosts.split_whitespace().find_map(|host| {
+        let (namespace, _domain) = host.strip_prefix(pod_and_service)?.split_once(".svc")?;
+        Some(namespace.to_owned())
+    })
+}
+
+/// Follows the block `raft_clone`, unless the data already belongs to the cluster that it names.
+pub(super) async fn clone_if_ordered(
+    env: &Env,
+    config: &Config,
+    here: Option<&str>,
+) -> Result<(), Error> {
+    let directory = &config.data_dir;
+    let Some(order) = config.raft_clone.as_ref().filter(|order| {
+        here == Some(&order.owner) && data_dir::cluster(directory) != Some(order.cluster_id)
+    }) else {
+        return Ok(());
+    };
+    let role = match order.node_name == config.node_name {
+        true => Role::Voter(order.cluster_id),
+        false => Role::EmptyServer(order.cluster_id),
+    };
+    let cloned = replace_identity(env, directory, role).await;
+    cloned.map_err(failed("clone", directory))?;
+    tracing::warn!(target: "agent", "this server now belongs to the clone {}, as raft_clone asks for", order.cluster_id);
+    Ok(())
+}
+
+/// Records that the data belongs to `here`. `config_paths` are searched for the confirmation of a move.
+///
+/// # Errors
+/// The data belongs to another ConsulCluster, or a file operation failed.
+pub(super) async fn bind(
+    env: &Env,
+    directory: &Path,
+    here: &str,
+    config_paths: &[PathBuf],
+) -> Result<(), Error> {
+    let path = directory.join(OWNER);
+    if path.exists() {
+        let text = fs::read_to_string(&path);
+        let text = text.map_err(failed("read", &path))?;
+        let owner = text.trim();
+        if owner == here {
+            return Ok(());
+        }
+        let confirms = |path: &PathBuf| {
+            let text = fs::read_to_string(path.join(MOVED));
+            text.is_ok_and(|text| text.split_whitespace().eq([owner, here]))
+        };
+        if config_paths.iter().any(confirms) {
+            tracing::warn!(target: "agent", "the data of ConsulCluster {owner} now belongs to {here}, as confirmed");
+        } else if data_dir::has_raft(directory) {
+            let (owner, here) = (owner.to_owned(), here.to_owned());
+            return Err(Error::ForeignVolume { owner, here });
+        } else {
+            // Its Raft data was moved aside. It still knows the members of the other cluster.
+            let replaced = replace_identity(env, directory, Role::Unbound).await;
+            replaced.map_err(failed("reset", directory))?;
+        }
+    }
+    // A full volume must not keep a server from starting. The next start tries again.
+    if let Err(error) = write_atomic(&*env.disk, &path, format!("{here}\n").as_bytes()) {
+        tracing::warn!(target: "agent", "cannot write {}: {error}", path.display());
+    }
+    Ok(())
+}
+
+async fn replace_identity(env: &Env, directory: &Path, role: Role) -> io::Result<()> {
+    data_dir::prepare(env, directory, role).await?;
+    data_dir::commit(env, directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_namespace_is_in_the_hosts_file_of_the_pod() {
+        let hosts = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n\
+                     10.1.0.7\tc-server-1.c-server.drill.svc.example.org\tc-server-1\n";
+        let found = namespace(hosts, "c-server-1.c-server.");
+        assert_eq!(found.as_deref(), Some("drill"));
+        assert_eq!(namespace(hosts, "d-server-1.d-server."), None);
+    }
+
+    #[tokio::test]
+    async fn data_of_another_owner_needs_the_confirmation_of_this_very_move() {
+        let (data, config) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (env, paths) = (Env::real(), [config.path().to_owned()]);
+        let start = async |here: &str| bind(&env, data.path(), here, &paths).await;
+        fs::create_dir(data.path().join("raft")).unwrap();
+        start("prod/c").await.unwrap();
+        start("prod/c").await.unwrap();
+        fs::write(config.path().join(MOVED), "prod/c new/c").unwrap();
+        for elsewhere in ["drill/c", "prod/d"] {
+            let error = start(elsewhere).await.unwrap_err().to_string();
+            assert!(error.contains("data of ConsulCluster prod/c,"), "{error}");
+        }
+        start("new/c").await.unwrap();
+        assert!(start("prod/c").await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_volume_whose_raft_data_was_moved_aside_forgets_its_members() {
+        let (env, data) = (Env::real(), tempfile::tempdir().unwrap());
+        let members = data.path().join("serf/local.snapshot");
+        fs::create_dir(data.path().join("serf")).unwrap();
+        fs::write(&members, "").unwrap();
+        bind(&env, data.path(), "prod/c", &[]).await.unwrap();
+        assert!(members.exists());
+        bind(&env, data.path(), "drill/c", &[]).await.unwrap();
+        assert!(!members.exists());
+        assert_eq!(fs::read(data.path().join(OWNER)).unwrap(), b"drill/c\n");
+    }
+}

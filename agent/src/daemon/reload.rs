@@ -1,0 +1,188 @@
+//! Reloads the configuration of a running agent.
+
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+
+use super::Options;
+use super::service_manager::ServiceManager;
+use super::watches::Watches;
+use crate::config::{self, Bootstrap, Config, Loaded, Machine};
+use crate::log::Log;
+use crate::node::Node;
+
+/// Reloads the configuration and applies the settings that need no restart. Cloning is cheap.
+#[derive(Clone)]
+pub(super) struct Reloader {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    flags: Options,
+    machine: Machine,
+    log: Log,
+    service_manager: ServiceManager,
+    current: ArcSwap<Config>,
+    /// The node that applies the settings, once it is started.
+    node: OnceLock<Node>,
+    /// The watches of the configuration, once the API is served.
+    watches: OnceLock<Watches>,
+}
+
+/// Loads and validates the configuration that the command line describes.
+pub(super) fn load(flags: &Options, machine: &Machine) -> Result<Loaded, config::Error> {
+    let files = config::files::read(&flags.paths, flags.format)?;
+    let mut loaded = config::load(&files, &flags.settings, machine)?;
+    if let Some((name, value)) = &flags.permit {
+        let found = std::env::var(name).ok();
+        check_permit(&mut loaded, name, value, found.as_deref());
+    }
+    Ok(loaded)
+}
+
+/// Disables `-bootstrap` unless the environment variable `name` has the expected value. The kubelet restarts a container
+/// with its original command line, but reads its environment variables again, so that a permit can be revoked.
+fn check_permit(loaded: &mut Loaded, name: &str, value: &str, found: Option<&str>) {
+    if loaded.config.bootstrap == Bootstrap::Alone && found != Some(value) {
+        loaded.config.bootstrap = Bootstrap::Never;
+        loaded.warnings.push(format!(
+            "-bootstrap is ignored: the environment variable {name} does not have the value of -bootstrap-permit"
+        ));
+    }
+}
+
+impl Reloader {
+    pub(super) fn new(
+        flags: Options,
+        machine: Machine,
+        log: Log,
+        service_manager: ServiceManager,
+        config: Config,
+    ) -> Self {
+        Self {
+            inner: Arc::new(Inner {
+                flags,
+                machine,
+                log,
+                service_manager,
+                current: ArcSwap::from_pointee(config),
+                node: OnceLock::new(),
+                watches: OnceLock::new(),
+            }),
+        }
+    }
+
+    /// Sets the node that applies reloaded settings.
+    pub(super) fn attach(&self, node: Node) {
+        // There is one node per process; a second call has no effect.
+        let _ = self.inner.node.set(node);
+    }
+
+    /// Starts the configured watches, and sets what changes them.
+    pub(super) fn attach_watches(&self, watches: Watches) {
+        watches.apply(&self.current().watches);
+        // As with the node, there is no second call.
+        let _ = self.inner.watches.set(watches);
+    }
+
+    /// The current configuration.
+    pub(super) fn current(&self) -> Arc<Config> {
+        self.inner.current.load_full()
+    }
+
+    /// The service manager of this process.
+    pub(super) fn service_manager(&self) -> &ServiceManager {
+        &self.inner.service_manager
+    }
+
+    /// Loads the configuration again and applies the settings that need no restart.
+    ///
+    /// # Errors
+    /// The new configuration is invalid. The agent keeps the old one.
+    pub(super) fn reload(&self) -> Result<(), String> {
+        self.service_manager().reloading();
+        let result = self.load_and_apply();
+        // Also after an error: the agent goes on with the old configuration.
+        self.service_manager().ready();
+        result
+    }
+
+    fn load_and_apply(&self) -> Result<(), String> {
+        let Inner {
+            flags,
+            machine,
+            log,
+            service_manager: _,
+            current,
+            node,
+            watches,
+        } = &*self.inner;
+        let failed = |error: String| {
+            tracing::error!(target: "agent", error, "Failed to reload configs");
+            error
+        };
+        let loaded = load(flags, machine).map_err(|error| failed(error.to_string()))?;
+        if let Some(node) = node.get() {
+            node.reload(&loaded.config)
+                .map_err(|error| failed(error.to_string()))?;
+        }
+        for warning in &loaded.warnings {
+            tracing::warn!(target: "agent", "{warning}");
+        }
+        let old = self.current();
+        let diff = Config::reloadable_diff(&old, &loaded.config);
+        for key in &diff.restart {
+            tracing::warn!(target: "agent", key, "The setting changed but needs a restart of the agent to take effect");
+        }
+        log.set_level(loaded.config.log.level);
+        if let Err(error) = log.reopen() {
+            tracing::error!(target: "agent", %error, "Cannot reopen the log file, still writing to the old one");
+        }
+        if let Some(watches) = watches.get() {
+            watches.apply(&loaded.config.watches);
+        }
+        current.store(Arc::new(old.reloaded(&loaded.config)));
+        tracing::info!(target: "agent", applied = diff.live.join(","), "Configuration reloaded");
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::agent;
+
+    fn bootstrap(line: &str, found: Option<&str>) -> (Bootstrap, usize) {
+        let args: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
+        let parsed = agent::parse(&args).unwrap_or_else(|_| panic!("valid flags: {line}"));
+        let machine = Machine {
+            hostname: "host".into(),
+            private_ipv4: vec![[10, 0, 0, 1].into()],
+            public_ipv6: Vec::new(),
+            network: Default::default(),
+            temporary_dir: "/tmp/x".into(),
+        };
+        let mut loaded = config::load(&[], &parsed.settings, &machine).expect("valid");
+        let before = loaded.warnings.len();
+        if let Some((name, value)) = &parsed.permit {
+            check_permit(&mut loaded, name, value, found);
+        }
+        (loaded.config.bootstrap, loaded.warnings.len() - before)
+    }
+
+    #[test]
+    fn bootstrap_needs_its_permit() {
+        let line = "-server -bootstrap -data-dir /d -bootstrap-permit PERMIT=4711";
+        assert_eq!(bootstrap(line, Some("4711")), (Bootstrap::Alone, 0));
+        assert_eq!(bootstrap(line, Some("4712")), (Bootstrap::Never, 1));
+        assert_eq!(bootstrap(line, None), (Bootstrap::Never, 1));
+    }
+
+    #[test]
+    fn bootstrap_needs_no_permit_without_the_flag_for_it() {
+        let line = "-server -bootstrap -data-dir /d";
+        assert_eq!(bootstrap(line, None), (Bootstrap::Alone, 0));
+        let line = "-server -data-dir /d -bootstrap-permit PERMIT=4711";
+        assert_eq!(bootstrap(line, None), (Bootstrap::Never, 0));
+    }
+}

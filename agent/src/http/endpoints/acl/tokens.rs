@@ -1,0 +1,465 @@
+//! `/v1/acl/token`, `/v1/acl/tokens` and `/v1/acl/bootstrap`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::objects::{self, AclObject, Names};
+use super::policies::PolicyView;
+use super::roles::RoleView;
+use super::{
+    GrantsBody, GrantsView, Link, LinkBody, change, changed_again, decode_body, hash, links,
+    parse_id, read_acl, read_acl_now, replication,
+};
+use crate::http::blocking::Headers;
+use crate::http::endpoints::connect::time;
+use crate::http::error::{Error, wrong_method};
+use crate::http::request::Request;
+use crate::http::response::Response;
+use crate::http::{Api, Server};
+use agent_state::{
+    ANONYMOUS_SECRET, AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery, AclRole, AclToken,
+    GLOBAL_MANAGEMENT, TokenFilter,
+};
+use agent_types::duration::GoDuration;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct TokenView<'a> {
+    /// Only for the bootstrap token: the old name of `SecretID`.
+    #[serde(rename = "ID", skip_serializing_if = "Option::is_none")]
+    id: Option<&'a str>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    name: &'a str,
+    #[serde(rename = "AccessorID")]
+    accessor: Uuid,
+    #[serde(rename = "SecretID")]
+    secret: &'a str,
+    description: &'a str,
+    #[serde(flatten)]
+    grants: GrantsView<'a>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    roles: Vec<Link<'a>>,
+    local: bool,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    auth_method: &'a str,
+    create_time: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expiration_time: Option<String>,
+    hash: String,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl<'a> TokenView<'a> {
+    pub(super) fn of(token: &'a AclToken, names: &'a Names) -> Self {
+        let content = (&token.description, &token.grants, &token.roles, token.local);
+        Self {
+            id: None,
+            name: &token.name,
+            accessor: token.accessor,
+            secret: &token.secret,
+            description: &token.description,
+            grants: GrantsView::of(&token.grants, names),
+            roles: links(&token.roles, names),
+            local: token.local,
+            auth_method: &token.auth_method,
+            create_time: time(token.created_ms),
+            expiration_time: token.expires_ms.map(time),
+            hash: match token.name.as_str() {
+                "" => hash(&content),
+                name => hash(&(name, content)),
+            },
+            create_index: token.create_index,
+            modify_index: token.modify_index,
+        }
+    }
+}
+
+impl AclObject for AclToken {
+    const NOUN: &'static str = "token";
+
+    type Key = Uuid;
+    type View<'a> = TokenView<'a>;
+
+    fn key(&self) -> Uuid {
+        self.accessor
+    }
+
+    fn modify_index(&self) -> u64 {
+        self.modify_index
+    }
+
+    fn view<'a>(&'a self, names: &'a Names) -> TokenView<'a> {
+        TokenView::of(self, names)
+    }
+
+    fn query(accessor: Uuid) -> AclQuery {
+        AclQuery::Token(accessor)
+    }
+
+    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
+        answer.into_tokens()
+    }
+
+    fn set(token: Box<Self>, cas: u64) -> AclCommand {
+        AclCommand::set_token(token, cas)
+    }
+
+    fn is_over(&self, now_ms: u64) -> bool {
+        self.is_expired(now_ms)
+    }
+
+    fn missing() -> Error {
+        Error {
+            status: StatusCode::FORBIDDEN,
+            text: "token does not exist: ACL not found".into(),
+        }
+    }
+}
+
+/// The response for `?expanded`: a token with its policies and roles.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Expanded<'a> {
+    #[serde(flatten)]
+    token: TokenView<'a>,
+    expanded_policies: Vec<PolicyView<'a>>,
+    expanded_roles: Vec<RoleView<'a>>,
+    #[serde(rename = "AgentACLDefaultPolicy")]
+    default_policy: &'a str,
+    resolved_by_agent: &'a str,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Body {
+    /// Absent in requests of older clients.
+    name: Option<String>,
+    accessorid: String,
+    secretid: String,
+    description: String,
+    #[serde(flatten)]
+    grants: GrantsBody,
+    roles: Vec<LinkBody>,
+    local: bool,
+    expirationttl: Option<GoDuration>,
+    expirationtime: Option<String>,
+}
+
+impl Body {
+    /// The token's expiration time, in Unix milliseconds.
+    fn end(&self, now_ms: u64) -> Result<Option<u64>, Error> {
+        let bad = |text: String| Err(Error::bad_request(text));
+        match (self.expirationttl, &self.expirationtime) {
+            (Some(GoDuration(ttl)), Some(_)) if !ttl.is_zero() => {
+                bad("Token Expiration TTL and Expiration Time cannot both be set".to_owned())
+            }
+            (_, Some(text)) => match text.parse::<jiff::Timestamp>() {
+                Ok(end) => Ok(Some(u64::try_from(end.as_millisecond()).unwrap_or(0))),
+                Err(error) => bad(format!("Invalid ExpirationTime {text:?}: {error}")),
+            },
+            (Some(GoDuration(Duration::ZERO)) | None, None) => Ok(None),
+            (Some(GoDuration(ttl)), None) => {
+                let ttl = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+                Ok(Some(now_ms.saturating_add(ttl)))
+            }
+        }
+    }
+
+    async fn into_token<A: Api>(
+        self,
+        server: &Server<A>,
+        expires_ms: Option<u64>,
+    ) -> Result<AclToken, Error> {
+        let roles = objects::ids_of::<AclRole, A>(server, self.roles).await?;
+        Ok(AclToken {
+            name: self.name.unwrap_or_default(),
+            secret: self.secretid,
+            description: self.description,
+            grants: self.grants.into_grants(server).await?,
+            roles,
+            local: self.local,
+            expires_ms,
+            ..AclToken::default()
+        })
+    }
+}
+
+/// `PUT /v1/acl/bootstrap`: creates the first token.
+pub(super) async fn bootstrap<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    struct Sent {
+        bootstrapsecret: String,
+    }
+    let body = request.json_body(server.settings()).await?;
+    let Sent { bootstrapsecret } = match body.trim_ascii().is_empty() {
+        true => Sent::default(),
+        false => crate::http::json::decode(&body)?,
+    };
+    let secret = match bootstrapsecret.as_str() {
+        "" => server.random().uuid(),
+        text => parse_id(text, "BootstrapSecret")?,
+    };
+    let token = AclToken {
+        accessor: server.random().uuid(),
+        secret: secret.to_string(),
+        description: "Bootstrap Token (Global Management)".to_owned(),
+        grants: AclGrants {
+            policies: vec![GLOBAL_MANAGEMENT],
+            ..AclGrants::default()
+        },
+        created_ms: server.unix_ms(),
+        ..AclToken::default()
+    };
+    let step = AclCommand::Bootstrap {
+        token: Box::new(token.clone()),
+        reset: 0,
+    };
+    // The reset index protects the bootstrap, not a token: the one that a client sends may belong to a former cluster.
+    if !change(&server.with_token(ANONYMOUS_SECRET), step).await? {
+        return Err(changed_again());
+    }
+    let server = server.with_token(&token.secret);
+    let (row, names) = objects::find::<AclToken, A>(&server, token.accessor).await?;
+    let view = TokenView {
+        id: Some(&row.secret),
+        ..TokenView::of(&row, &names)
+    };
+    Ok(server.json(&request.params, &view))
+}
+
+pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let id = |name: &str, what: &str| {
+        let given = params.non_empty(name);
+        given.map(|id| parse_id(id, what)).transpose()
+    };
+    let filters = ["policy", "role", "authmethod", "servicename"];
+    if filters
+        .iter()
+        .filter(|name| params.non_empty(name).is_some())
+        .count()
+        > 1
+    {
+        return Err(Error::internal(
+            "can only filter by one of policy, role, serviceName, or methodName at a time",
+        ));
+    }
+    let filter = TokenFilter {
+        policy: id("policy", "policy ID")?,
+        role: id("role", "role ID")?,
+        method: params.non_empty("authmethod").map(str::to_owned),
+        service: params.non_empty("servicename").map(str::to_owned),
+    };
+    let (answer, headers) = read_acl(server, params, AclQuery::Tokens(filter)).await?;
+    let (found, names) = objects::rows::<AclToken, A>(server, answer)?;
+    let views: Vec<_> = found.iter().map(|row| TokenView::of(row, &names)).collect();
+    Ok(headers.add_to(server.json(params, &views)))
+}
+
+pub(super) async fn create<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let sent: Body = decode_body(server, &mut request).await?;
+    let primary = match sent.local {
+        true => None,
+        false => replication::primary(server).await?,
+    };
+    let server = primary.as_ref().unwrap_or(server);
+    let now_ms = server.unix_ms();
+    let end = sent.end(now_ms)?;
+    let accessor = match sent.accessorid.as_str() {
+        "" => server.random().uuid(),
+        text => parse_id(text, "AccessorID")?,
+    };
+    if !sent.secretid.is_empty() {
+        parse_id(&sent.secretid, "SecretID")?;
+    }
+    let mut token = sent.into_token(server, end).await?;
+    (token.accessor, token.created_ms) = (accessor, now_ms);
+    if token.secret.is_empty() {
+        token.secret = server.random().uuid().to_string();
+    }
+    let written = objects::write(server, &request, token, 0).await?;
+    written.ok_or_else(|| Error::internal("Invalid Token: AccessorID is already in use"))
+}
+
+/// `GET /v1/acl/token/self`.
+pub(super) async fn own<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let query = AclQuery::SecretToken(server.api().secret());
+    show(server, request, query).await
+}
+
+async fn show<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    query: AclQuery,
+) -> Result<Response, Error> {
+    let (answer, headers) = read_acl(server, &request.params, query).await?;
+    let (row, names) = objects::only::<AclToken, A>(server, answer)?;
+    if request.params.has("expanded") {
+        return expanded(server, request, &row, &names, headers).await;
+    }
+    Ok(headers.add_to(server.json(&request.params, &TokenView::of(&row, &names))))
+}
+
+async fn expanded<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    row: &AclToken,
+    names: &Names,
+    headers: Headers,
+) -> Result<Response, Error> {
+    let mut all_roles: Vec<(Arc<AclRole>, Names)> = Vec::new();
+    for id in &row.roles {
+        let (found, names) =
+            objects::rows::<AclRole, A>(server, read_acl_now(server, AclQuery::Role(*id)).await?)?;
+        all_roles.extend(found.into_iter().map(|role| (role, names.clone())));
+    }
+    let of_roles = all_roles.iter().flat_map(|(role, _)| &role.grants.policies);
+    let mut wanted: Vec<Uuid> = row
+        .grants
+        .policies
+        .iter()
+        .chain(of_roles)
+        .copied()
+        .collect();
+    wanted.sort_unstable();
+    wanted.dedup();
+    let mut all_policies: Vec<Arc<AclPolicy>> = Vec::new();
+    for id in wanted {
+        let found = read_acl_now(server, AclQuery::Policy(id)).await?;
+        all_policies.extend(objects::rows::<AclPolicy, A>(server, found)?.0);
+    }
+    let view = Expanded {
+        token: TokenView::of(row, names),
+        expanded_policies: all_policies.iter().map(|row| PolicyView::of(row)).collect(),
+        expanded_roles: all_roles
+            .iter()
+            .map(|(role, names)| RoleView::of(role, names))
+            .collect(),
+        default_policy: server.settings().default_policy,
+        resolved_by_agent: &server.settings().node_name,
+    };
+    Ok(headers.add_to(server.json(&request.params, &view)))
+}
+
+pub(super) async fn one<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    if rest.is_empty() {
+        return Err(Error::bad_request("Missing token AccessorID"));
+    }
+    if let Some(id) = rest.strip_suffix("/clone") {
+        return match request.method.as_str() {
+            "PUT" => {
+                let accessor = parse_id(id, "AccessorID")?;
+                let owner = replication::owner(server, accessor).await?;
+                clone(owner.as_ref().unwrap_or(server), request, accessor).await
+            }
+            method => Ok(wrong_method(method, &["PUT"])),
+        };
+    }
+    let accessor = parse_id(&rest, "AccessorID")?;
+    let owner = match request.method.as_str() {
+        "PUT" | "DELETE" => replication::owner(server, accessor).await?,
+        _ => None,
+    };
+    let server = owner.as_ref().unwrap_or(server);
+    match request.method.as_str() {
+        "PUT" => {
+            let sent: Body = decode_body(server, &mut request).await?;
+            if !sent.accessorid.is_empty() && !sent.accessorid.eq_ignore_ascii_case(&rest) {
+                return Err(Error::bad_request(
+                    "Token Accessor ID in URL and payload do not match",
+                ));
+            }
+            let now_ms = server.unix_ms();
+            let end = sent.end(now_ms)?;
+            let name = sent.name.clone();
+            let token = sent.into_token(server, end).await?;
+            objects::replace(server, &request, accessor, |known: &AclToken| {
+                // Clients that know no names must not delete them.
+                let name = name.as_ref().unwrap_or(&known.name).clone();
+                let token = token.clone();
+                updated(known, AclToken { name, ..token })
+            })
+            .await
+        }
+        "DELETE" => {
+            let known = objects::find_to_delete::<AclToken, A>(server, accessor).await?;
+            if known.secret == server.api().secret() {
+                return Err(Error::bad_request(
+                    "Deletion of the request's authorization token is not permitted",
+                ));
+            }
+            change(server, AclCommand::DeleteTokens(vec![accessor])).await?;
+            Ok(server.json(&request.params, &true))
+        }
+        _ => show(server, &request, AclQuery::Token(accessor)).await,
+    }
+}
+
+/// Applies an update to a token. Refuses changes of immutable fields.
+fn updated(known: &AclToken, sent: AclToken) -> Result<AclToken, Error> {
+    let refuse = |text: &'static str| Err(Error::bad_request(text));
+    if !sent.secret.is_empty() && sent.secret != known.secret {
+        return refuse("Changing a token's SecretID is not permitted");
+    }
+    if sent.local != known.local {
+        return refuse("Cannot toggle local mode of a token");
+    }
+    if sent.expires_ms.is_some() && sent.expires_ms != known.expires_ms {
+        return refuse("Cannot change the expiration time of a token");
+    }
+    Ok(AclToken {
+        name: sent.name,
+        description: sent.description,
+        grants: sent.grants,
+        roles: sent.roles,
+        ..known.clone()
+    })
+}
+
+async fn clone<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    accessor: Uuid,
+) -> Result<Response, Error> {
+    let body = request.json_body(server.settings()).await?;
+    let sent: Body = match body.trim_ascii().is_empty() {
+        true => Body::default(),
+        false => crate::http::json::decode(&body)?,
+    };
+    let (known, _) = objects::find::<AclToken, A>(server, accessor).await?;
+    if !known.auth_method.is_empty() {
+        return Err(Error::bad_request(
+            "Cannot clone a token created from an auth method",
+        ));
+    }
+    let description = match sent.description.as_str() {
+        "" => known.description.clone(),
+        text => text.to_owned(),
+    };
+    let token = AclToken {
+        name: sent.name.unwrap_or_else(|| known.name.clone()),
+        accessor: server.random().uuid(),
+        secret: server.random().uuid().to_string(),
+        description,
+        created_ms: server.unix_ms(),
+        ..AclToken::clone(&known)
+    };
+    let written = objects::write(server, &request, token, 0).await?;
+    written.ok_or_else(changed_again)
+}

@@ -1,0 +1,346 @@
+//! `/v1/catalog/`
+
+pub(crate) mod bodies;
+mod check_definition;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::ready;
+
+use crate::http::blocking::{Headers, check_scope, read_and_render};
+use crate::http::error::Error;
+use crate::http::json;
+use crate::http::near_sort::NearSort;
+use crate::http::request::{Params, Request};
+use crate::http::response::Response;
+use crate::http::result_filter::ResultFilter;
+use crate::http::server::ResponseFuture;
+use crate::http::views::{CatalogService, NodeService, NodeWithServiceMap, NodeWithServices};
+use crate::http::{Api, Server};
+use agent_state::filter::schema;
+use agent_state::{
+    Answer, Command, Deregister, Node, Query, ServiceHealth, ServiceNode, ServicesOfNode,
+};
+use bodies::{Deregistration, Registration};
+
+/// `GET /v1/catalog/datacenters`: known datacenters, nearest first.
+pub(crate) async fn datacenters<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let found = server.api().datacenters().await?;
+    let names: Vec<&str> = found.iter().map(|one| one.name.as_str()).collect();
+    Ok(server.json(&request.params, &names))
+}
+
+/// `GET /v1/catalog/nodes`.
+pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+    let params = request.params;
+    let parsed = ResultFilter::from_params(&params, &schema::NODE).map(|filter| {
+        let meta = node_meta(&params);
+        (Query::Nodes { meta }, filter)
+    });
+    read_and_render(server, params, parsed, show_nodes)
+}
+
+fn show_nodes<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    filter: ResultFilter,
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    Box::pin(async move {
+        let Answer::Nodes(mut nodes) = answer else {
+            return Err(unexpected());
+        };
+        let near = NearSort::from_params(server, &params).await?;
+        near.sort(&mut nodes, |node| &node.node);
+        Ok(headers.add_to(server.json(&params, &filter.apply(&nodes))))
+    })
+}
+
+/// `GET /v1/catalog/services`: service names with their tags. The filter applies to instances.
+pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+    let params = request.params;
+    let parsed = ResultFilter::from_params(&params, &schema::SERVICE_NODE).map(|filter| {
+        let meta = node_meta(&params);
+        let query = match filter.matches_all() {
+            true => Query::Services { meta },
+            false => Query::Instances { meta },
+        };
+        (query, filter)
+    });
+    read_and_render(server, params, parsed, show_services)
+}
+
+fn show_services<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    filter: ResultFilter,
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let response = match &answer {
+        Answer::Services(services) => server.json(&params, services),
+        Answer::ServiceNodes(instances) => {
+            let mut names: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+            for entry in instances {
+                if filter.matches(&CatalogService::of(entry)) {
+                    let tags = names.entry(&entry.service.service).or_default();
+                    tags.extend(entry.service.tags.iter().map(String::as_str));
+                }
+            }
+            server.json(&params, &names)
+        }
+        _ => return Box::pin(ready(Err(unexpected()))),
+    };
+    Box::pin(ready(Ok(headers.add_to(response))))
+}
+
+/// `GET /v1/catalog/service/NAME`: the instances of a service.
+pub(crate) fn service<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    count_query(server, "catalog.service", &request.params, &name);
+    instances(server, request, name, |service, tags| Query::ServiceNodes {
+        service,
+        tags,
+    })
+}
+
+/// `GET /v1/catalog/connect/NAME`: the proxies and native instances that accept mesh connections for a service.
+pub(crate) fn connect<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    count_query(server, "catalog.connect", &request.params, &name);
+    instances(server, request, name, |service, tags| Query::MeshHealth {
+        service,
+        tags,
+        passing: false,
+    })
+}
+
+/// Counts a query for a service in Consul's metrics. Consul counts on the server, this program on the agent that
+/// receives the request.
+pub(crate) fn count_query<A: Api>(
+    server: &Server<A>,
+    family: &str,
+    params: &Params,
+    service: &str,
+) {
+    if service.is_empty() {
+        return;
+    }
+    let metrics = server.metrics();
+    metrics.count_bounded(&format!("{family}.query"), &[("service", service)]);
+    let mut tags: Vec<_> = params.all("tag").collect();
+    if !tags.is_empty() {
+        // In one order, whatever the request's; and in one label, for Prometheus takes no two of a name.
+        tags.sort_unstable();
+        let labels = [("service", service), ("tag", &*tags.join(","))];
+        metrics.count_bounded(&format!("{family}.query-tags"), &labels);
+    }
+}
+
+fn instances<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+    query: impl FnOnce(String, Vec<String>) -> Query,
+) -> ResponseFuture<'_> {
+    let params = request.params;
+    let parsed = ResultFilter::from_params(&params, &schema::SERVICE_NODE).and_then(|filter| {
+        let query = query(named(name, "Missing service name")?, tags(&params));
+        Ok((with_central_config(&params, query), filter))
+    });
+    read_and_render(server, params, parsed, show_instances)
+}
+
+fn show_instances<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    filter: ResultFilter,
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    Box::pin(async move {
+        let mut found = match answer {
+            Answer::ServiceNodes(found) => found,
+            Answer::ServiceHealth(found) => found
+                .into_iter()
+                .map(|ServiceHealth { node, service, .. }| ServiceNode { node, service })
+                .collect(),
+            _ => return Err(unexpected()),
+        };
+        let near = NearSort::from_params(server, &params).await?;
+        near.sort(&mut found, |entry| &entry.node.node);
+        let meta = node_meta(&params);
+        let found = found.iter().filter(|entry| has_meta(&entry.node, &meta));
+        let found = filter.apply(found.map(CatalogService::of));
+        Ok(headers.add_to(server.json(&params, &found)))
+    })
+}
+
+/// `GET /v1/catalog/node/NAME`: a node with its services by id.
+pub(crate) fn node<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    services_of(
+        server,
+        request.params,
+        name,
+        |server, params, filter, found| {
+            let shows = |service: &NodeService<'_>| filter.matches(service);
+            let found = found.map(|found| NodeWithServiceMap::of(found, shows));
+            server.json(params, &found)
+        },
+    )
+}
+
+/// `GET /v1/catalog/node-services/NAME`: a node with its services in a list.
+pub(crate) fn node_services<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    services_of(
+        server,
+        request.params,
+        name,
+        |server, params, filter, found| {
+            let shows = |service: &NodeService<'_>| filter.matches(service);
+            server.json(params, &NodeWithServices::of(found, shows))
+        },
+    )
+}
+
+/// A function that renders the services of a node.
+type ShowServices<A> = fn(&Server<A>, &Params, &ResultFilter, Option<&ServicesOfNode>) -> Response;
+
+fn services_of<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    node: String,
+    show: ShowServices<A>,
+) -> ResponseFuture<'_> {
+    let parsed = ResultFilter::from_params(&params, &schema::NODE_SERVICE).and_then(|filter| {
+        let node = named(node, "Missing node name")?;
+        let query = with_central_config(&params, Query::NodeServices { node });
+        Ok((query, (filter, show)))
+    });
+    read_and_render(server, params, parsed, show_services_of)
+}
+
+fn show_services_of<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    (filter, show): (ResultFilter, ShowServices<A>),
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let shown = match answer {
+        Answer::NodeServices(found) => {
+            Ok(headers.add_to(show(server, &params, &filter, found.as_ref())))
+        }
+        _ => Err(unexpected()),
+    };
+    Box::pin(ready(shown))
+}
+
+/// `PUT /v1/catalog/register`: registers a node, a service and checks.
+pub(crate) async fn register<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let body: Registration = json::decode(&body)?;
+    let server = &named_in_body(server, &request.params, &body.datacenter);
+    let command = body.into_command(server.datacenter())?;
+    server.apply(Command::Register(Box::new(command))).await?;
+    Ok(server.json(&request.params, &true))
+}
+
+/// `PUT /v1/catalog/deregister`: removes a node, a service or a check.
+pub(crate) async fn deregister<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let Deregistration {
+        datacenter,
+        node,
+        serviceid,
+        checkid,
+    } = json::decode(&body)?;
+    let server = &named_in_body(server, &request.params, &datacenter);
+    if node.is_empty() {
+        return Err(Error::internal("Must provide node"));
+    }
+    // With both ids Consul removes the service, whose checks go with it.
+    let what = if !serviceid.is_empty() {
+        let id = serviceid;
+        Deregister::Service { node, id }
+    } else if !checkid.is_empty() {
+        let id = checkid;
+        Deregister::Check { node, id }
+    } else {
+        Deregister::Node { node }
+    };
+    server.apply(Command::Deregister(what)).await?;
+    Ok(server.json(&request.params, &true))
+}
+
+/// The API of the datacenter that a body names. `?dc=` takes precedence.
+fn named_in_body<A: Api>(server: &Server<A>, params: &Params, datacenter: &str) -> Server<A> {
+    match (params.non_empty("dc"), datacenter) {
+        (Some(_), _) | (None, "") => server.for_datacenter(server.datacenter()),
+        (None, datacenter) => server.for_datacenter(datacenter),
+    }
+}
+
+/// `?node-meta=key:value`, repeatable.
+pub(crate) fn node_meta(params: &Params) -> BTreeMap<String, String> {
+    let pairs = params.all("node-meta");
+    let pairs = pairs.map(|pair| pair.split_once(':').unwrap_or((pair, "")));
+    pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).collect()
+}
+
+/// `?merge-central-config`: merges config entries into proxies and gateways.
+pub(crate) fn with_central_config(params: &Params, query: Query) -> Query {
+    match params.has("merge-central-config") {
+        true => query.merged(),
+        false => query,
+    }
+}
+
+/// `?tag=`, repeatable.
+pub(crate) fn tags(params: &Params) -> Vec<String> {
+    let tags = params.all("tag").filter(|tag| !tag.is_empty());
+    tags.map(str::to_owned).collect()
+}
+
+pub(crate) fn has_meta(node: &Node, meta: &BTreeMap<String, String>) -> bool {
+    meta.iter().all(|(k, v)| node.meta.get(k) == Some(v))
+}
+
+pub(crate) fn named(name: String, missing: &'static str) -> Result<String, Error> {
+    if name.is_empty() {
+        return Err(Error::bad_request(missing));
+    }
+    Ok(name)
+}
+
+/// The error for an answer of the wrong type, as from a server of another version.
+pub(crate) fn unexpected() -> Error {
+    Error::internal("rpc error making call: unexpected answer")
+}

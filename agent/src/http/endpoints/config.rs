@@ -1,0 +1,138 @@
+//! `/v1/config`: config entries.
+
+use serde::Serialize;
+
+use super::catalog::unexpected;
+use crate::http::blocking::{check_scope, read};
+use crate::http::error::Error;
+use crate::http::json;
+use crate::http::request::Request;
+use crate::http::response::Response;
+use crate::http::result_filter::ResultFilter;
+use crate::http::{Api, Server};
+use agent_state::entries;
+use agent_state::filter::schema::Schema;
+use agent_state::{Answer, Command, ConfigEntryCommand, Outcome, Query};
+
+/// The filter schema: any field, because each kind has its own.
+static ANY: Schema = Schema::Any;
+
+/// `PUT /v1/config`: writes a config entry.
+pub(crate) async fn apply<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let undecodable = |text| Error::bad_request(format!("Request decoding failed: {text}"));
+    let raw = json::value(&body).map_err(undecodable)?;
+    let entry = entries::read(raw).map_err(|error| match error {
+        entries::Error::Malformed(text) => undecodable(text),
+        entries::Error::Invalid(text) => Error::internal(text),
+    })?;
+    let cas = match request.params.non_empty("cas") {
+        Some(_) => request.params.number("cas")?,
+        None => None,
+    };
+    let entry = Box::new(entry);
+    let written = change(server, ConfigEntryCommand::Set { entry, cas }).await?;
+    Ok(server.json(&request.params, &written))
+}
+
+/// `/v1/config/KIND` and `/v1/config/KIND/NAME`: lists, reads or deletes config entries.
+pub(crate) async fn entries_of_kind<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    let (kind, name) = match rest.split_once('/') {
+        Some((kind, name)) => (kind, Some(name)),
+        None => (rest.as_str(), None),
+    };
+    match (request.method.as_str(), name) {
+        ("DELETE", Some(name)) if !name.is_empty() => delete(server, &request, kind, name).await,
+        ("DELETE", _) => Err(Error::not_found(
+            "Must provide both a kind and name to delete",
+        )),
+        (_, Some(name)) => show(server, &request, kind, name).await,
+        (_, None) => list(server, &request, kind).await,
+    }
+}
+
+async fn show<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    kind: &str,
+    name: &str,
+) -> Result<Response, Error> {
+    entries::check_kind(kind).map_err(Error::internal)?;
+    let query = Query::Entry {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+    };
+    let (answer, headers) = read(server, &request.params, query).await?;
+    let Answer::Entries(found) = answer else {
+        return Err(unexpected());
+    };
+    let Some(entry) = found.first() else {
+        let text = format!("Config entry not found for {kind:?} / {name:?}");
+        return Ok(headers.add_to(Error::not_found(text).into()));
+    };
+    Ok(headers.add_to(server.json(&request.params, &entries::show_whole(entry))))
+}
+
+async fn list<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    kind: &str,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    if !kind.is_empty() {
+        entries::check_kind(kind).map_err(Error::internal)?;
+    }
+    let filter = ResultFilter::from_params(params, &ANY)?;
+    let kind = kind.to_owned();
+    let (answer, headers) = read(server, params, Query::Entries { kind }).await?;
+    let Answer::Entries(found) = answer else {
+        return Err(unexpected());
+    };
+    let shown = filter.apply(found.iter().map(|entry| entries::show_whole(entry)));
+    Ok(headers.add_to(server.json(params, &shown)))
+}
+
+async fn delete<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    kind: &str,
+    name: &str,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    entries::check_kind(kind).map_err(Error::bad_request)?;
+    let cas = match request.params.non_empty("cas") {
+        Some(_) => request.params.number("cas")?,
+        None => None,
+    };
+    let step = ConfigEntryCommand::Delete {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        cas,
+    };
+    let deleted = change(server, step).await?;
+    #[derive(Serialize)]
+    struct EmptyObject {}
+    Ok(match cas {
+        Some(_) => server.json(&request.params, &deleted),
+        None => server.json(&request.params, &EmptyObject {}),
+    })
+}
+
+/// Proposes a change; false if its `cas` index did not match.
+pub(crate) async fn change<A: Api>(
+    server: &Server<A>,
+    step: ConfigEntryCommand,
+) -> Result<bool, Error> {
+    match server.apply(Command::CheckedEntry(step)).await? {
+        Outcome::Bool(done) => Ok(done),
+        _ => Err(unexpected()),
+    }
+}

@@ -1,0 +1,118 @@
+//! `/v1/operator/keyring`: the gossip encryption keys.
+
+use std::collections::BTreeMap;
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+
+use crate::http::error::Error;
+use crate::http::request::Request;
+use crate::http::response::{Response, empty};
+use crate::http::{Api, Server, json};
+use crate::node::PoolKeys;
+use agent_gossip::{KeyText, KeyringOp};
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct View<'a> {
+    #[serde(rename = "WAN")]
+    wan: bool,
+    datacenter: &'a str,
+    segment: &'static str,
+    keys: &'a BTreeMap<String, usize>,
+    primary_keys: &'a BTreeMap<String, usize>,
+    num_nodes: usize,
+}
+
+/// Lists, installs, uses or removes keys.
+pub(crate) async fn handle<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    #[derive(Deserialize, Default)]
+    #[serde(default)]
+    struct Body {
+        key: String,
+    }
+    check(&request)?;
+    let own_only = request.params.switch("local-only")?;
+    if own_only && request.method != "GET" {
+        return Err(Error::bad_request(
+            "local-only can only be used with GET requests",
+        ));
+    }
+    let op = match request.method.as_str() {
+        "GET" => KeyringOp::List,
+        method => {
+            let method = method.to_owned();
+            let body = request.json_body(server.settings()).await?;
+            let Body { key } = json::decode(&body)?;
+            if key.is_empty() {
+                return Err(Error::bad_request("Missing key"));
+            }
+            let key = KeyText(key);
+            match method.as_str() {
+                "POST" => KeyringOp::Install(key),
+                "PUT" => KeyringOp::Use(key),
+                _ => KeyringOp::Remove(key),
+            }
+        }
+    };
+    let pools = server.api().keyring(op.clone(), own_only).await?;
+    refuse_errors(&pools)?;
+    if op != KeyringOp::List {
+        return Ok(empty(StatusCode::OK));
+    }
+    let views = pools.iter().map(|pool| View {
+        wan: pool.wan,
+        datacenter: &pool.datacenter,
+        segment: "",
+        keys: &pool.keys,
+        primary_keys: &pool.primary,
+        num_nodes: pool.nodes,
+    });
+    Ok(server.json(&request.params, &views.collect::<Vec<_>>()))
+}
+
+/// Returns the errors of all nodes, by gossip pool.
+fn refuse_errors(pools: &[PoolKeys]) -> Result<(), Error> {
+    let mut errors = Vec::new();
+    for pool in pools.iter().filter(|pool| !pool.errors.is_empty()) {
+        let name = match pool.wan {
+            true => "WAN".to_owned(),
+            false => format!("{} (LAN)", pool.datacenter),
+        };
+        let (failed, all) = (pool.errors.len(), pool.nodes);
+        errors.push(format!(
+            "{name} error: {failed}/{all} nodes reported failure"
+        ));
+        let each = pool.errors.iter();
+        errors.extend(each.map(|(member, why)| format!("{member}: {why}")));
+    }
+    if errors.is_empty() {
+        return Ok(());
+    }
+    let many = if errors.len() == 1 { "error" } else { "errors" };
+    let list: String = errors.iter().map(|e| format!("\t* {e}\n")).collect();
+    Err(Error::internal(format!(
+        "{} {many} occurred:\n{list}\n",
+        errors.len()
+    )))
+}
+
+fn check(request: &Request) -> Result<(), Error> {
+    if let Some(factor) = request.params.non_empty("relay-factor") {
+        match factor.parse::<i64>() {
+            Ok(0..=5) => {}
+            Ok(_) => {
+                return Err(Error::bad_request("Relay factor must be in range: [0, 5]"));
+            }
+            Err(error) => {
+                return Err(Error::bad_request(format!(
+                    "Error parsing relay factor: {error}"
+                )));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,442 @@
+//! `/v1/query`: prepared queries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::catalog::unexpected;
+use crate::http::blocking::{
+    BodyMeta, Headers, check_scope, effective, headers, read, read_now, reply_now,
+};
+use crate::http::error::Error;
+use crate::http::json;
+use crate::http::near_sort::NearSort;
+use crate::http::request::{Params, Request};
+use crate::http::response::{Response, empty};
+use crate::http::views::{HealthView, with_nulls};
+use crate::http::{Api, Server};
+use crate::node::{self, Consistency, Reply};
+use crate::prepared;
+use crate::translate;
+use agent_acl::HIDDEN_SECRET;
+use agent_state::{
+    Answer, Command, Outcome, PreparedQuery, PreparedQueryCommand, Query, QueryDns, QueryFailover,
+    QueryService, QueryTemplate, Refusal, ServiceHealth,
+};
+
+/// `/v1/query`: lists prepared queries, or creates one.
+pub(crate) async fn all<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    if request.method != "POST" {
+        let (answer, headers) = read(server, &request.params, Query::PreparedQueries).await?;
+        let Answer::PreparedQueries(queries) = answer else {
+            return Err(unexpected());
+        };
+        let shown: Vec<_> = queries.iter().map(|query| with_nulls(&**query)).collect();
+        return Ok(headers.add_to(server.json(&request.params, &shown)));
+    }
+    let query = decode(server, &mut request, server.random().uuid()).await?;
+    if query.token == HIDDEN_SECRET {
+        return Err(hidden_token());
+    }
+    #[derive(Serialize)]
+    struct Created {
+        #[serde(rename = "ID")]
+        id: Uuid,
+    }
+    let created = Created { id: query.id };
+    apply(server, PreparedQueryCommand::Create(Box::new(query))).await?;
+    Ok(server.json(&request.params, &created))
+}
+
+/// `/v1/query/ID`: reads, replaces, deletes, executes or explains a prepared query.
+pub(crate) async fn one<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    for (suffix, is_execute) in [("/execute", true), ("/explain", false)] {
+        if let Some(name) = rest.strip_suffix(suffix) {
+            return match (request.method.as_str(), is_execute) {
+                ("GET", true) => execute(server, &request, name).await,
+                ("GET", false) => explain(server, &request, name).await,
+                (method, _) => Ok(crate::http::error::wrong_method(method, &["GET"])),
+            };
+        }
+    }
+    let id = Uuid::try_parse(&rest).map_err(|_| {
+        Error::internal(format!(
+            "failed prepared query lookup: {rest:?} is not a UUID"
+        ))
+    })?;
+    match request.method.as_str() {
+        "PUT" => {
+            let query = decode(server, &mut request, id).await?;
+            // With ACLs the leader puts the stored token back.
+            if query.token == HIDDEN_SECRET && !server.settings().acl {
+                return Err(hidden_token());
+            }
+            apply(server, PreparedQueryCommand::Update(Box::new(query))).await?;
+            Ok(empty(StatusCode::OK))
+        }
+        "DELETE" => {
+            apply(server, PreparedQueryCommand::Delete(id)).await?;
+            Ok(empty(StatusCode::OK))
+        }
+        _ => {
+            let found = listed(server, &request, id).await?;
+            let (found, headers) = match found {
+                (Some(found), headers) => (found, headers),
+                (None, headers) => (unlisted(server, &request, id).await?, headers.unfiltered()),
+            };
+            Ok(headers.add_to(server.json(&request.params, &[with_nulls(&*found)])))
+        }
+    }
+}
+
+/// The query with this id, if the token may list it.
+async fn listed<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: Uuid,
+) -> Result<(Option<Arc<PreparedQuery>>, Headers), Error> {
+    let (answer, headers) = read(server, &request.params, Query::PreparedQueries).await?;
+    let Answer::PreparedQueries(queries) = answer else {
+        return Err(unexpected());
+    };
+    let found = queries.into_iter().find(|query| query.id == id);
+    Ok((found, headers))
+}
+
+/// The query with this id, if ACL rules do not cover it because it has no name. Then its id is enough to read it.
+async fn unlisted<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: Uuid,
+) -> Result<Arc<PreparedQuery>, Error> {
+    let query = Query::PreparedQuery {
+        id_or_name: id.to_string(),
+    };
+    let Answer::PreparedQuery(found) = read_now(server, &request.params, query).await? else {
+        return Err(unexpected());
+    };
+    // Not a template that answers any name.
+    let found = found.filter(|found| found.id == id).ok_or_else(not_found)?;
+    match found.ruled_name() {
+        None => Ok(found),
+        Some(_) => Err(denied()),
+    }
+}
+
+fn denied() -> Error {
+    node::Error::Denied("Permission denied".to_owned()).into()
+}
+
+fn not_found() -> Error {
+    Error::not_found("Query not found")
+}
+
+/// The error for a query that was copied from the answer to somebody who may not know its token.
+fn hidden_token() -> Error {
+    Error::internal(format!(
+        "Invalid prepared query: Bad Token '{HIDDEN_SECRET}', it looks like a query definition with a redacted token was submitted: set Token to the token itself, or leave it empty"
+    ))
+}
+
+async fn apply<A: Api>(server: &Server<A>, step: PreparedQueryCommand) -> Result<(), Error> {
+    match server.propose(Command::Prepared(step)).await? {
+        Outcome::Error {
+            code: Refusal::MissingQuery,
+            ..
+        } => Err(not_found()),
+        Outcome::Error { text, .. } => Err(Error::internal(format!("raft apply failed: {text}"))),
+        _ => Ok(()),
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Executed<'a> {
+    service: &'a str,
+    nodes: Vec<HealthView<'a>>,
+    #[serde(rename = "DNS")]
+    dns: &'a QueryDns,
+    datacenter: &'a str,
+    failovers: u32,
+    #[serde(flatten)]
+    meta: BodyMeta,
+}
+
+/// The response of `/explain`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Explained {
+    query: Value,
+    #[serde(flatten)]
+    meta: BodyMeta,
+}
+
+async fn execute<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: &str,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let limit = match params.non_empty("limit") {
+        None => usize::MAX,
+        Some(text) => text
+            .parse()
+            .map_err(|_| Error::bad_request(format!("Bad limit {text:?}")))?,
+    };
+    let (mut query, _) = rendered(server, request, name).await?;
+    if query.token == HIDDEN_SECRET {
+        // Whoever runs it need not know what it runs with; a client's agent is not told either.
+        (query, _) = rendered(&server.as_agent(), request, name).await?;
+    }
+    let own;
+    let server = match query.token.as_str() {
+        "" => server,
+        HIDDEN_SECRET => {
+            return Err(Error::internal(
+                "this query runs with a token of its own, which this agent is not told: ask the API of a server",
+            ));
+        }
+        secret => {
+            own = server.with_token(secret);
+            &own
+        }
+    };
+    let (mut found, mut meta) = search(server, params, &query).await?;
+    let mut datacenter = server.datacenter().to_owned();
+    let mut failovers = 0;
+    for other in failover(server, &query, found.is_empty()).await? {
+        failovers += 1;
+        match search(&server.for_datacenter(&other), params, &query).await {
+            Ok((there, of)) => (found, meta, datacenter) = (there, of, other),
+            Err(error) => {
+                tracing::error!(target: "http", datacenter = %other, error = %error.text, "Failed querying for service in datacenter");
+            }
+        }
+        if !found.is_empty() {
+            break;
+        }
+    }
+    // Who asks knows better where it is than who wrote the query.
+    let near = params.non_empty("near").unwrap_or(&query.service.near);
+    let near = NearSort::from_node(server, params, near).await?;
+    if failovers == 0 {
+        near.sort(&mut found, |entry| &entry.node.node);
+    }
+    found.truncate(if limit == 0 { usize::MAX } else { limit });
+    let (headers, meta) = meta;
+    let executed = Executed {
+        service: &query.service.service,
+        nodes: found.iter().map(HealthView::of).collect(),
+        dns: &query.dns,
+        datacenter: &datacenter,
+        failovers,
+        meta,
+    };
+    Ok(headers.add_to(server.json(params, &executed)))
+}
+
+/// The matching instances in the request's datacenter, in random order.
+async fn search<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    query: &PreparedQuery,
+) -> Result<(Vec<ServiceHealth>, (Headers, BodyMeta)), Error> {
+    let search = prepared::health_query(query, params.is_set("connect"));
+    let (mut reply, consistency) = reply_now(server, params, search).await?;
+    let meta = meta_of(&reply, consistency);
+    if server.is_remote_datacenter() && server.settings().translate_wan_addrs {
+        translate::to_wan(&mut reply.answer);
+    }
+    let Answer::ServiceHealth(mut found) = reply.answer else {
+        return Err(unexpected());
+    };
+    found.retain(|entry| prepared::matches(query, entry));
+    shuffle(server, &mut found);
+    Ok((found, meta))
+}
+
+/// The headers for a reply, and what the body repeats of them.
+fn meta_of(reply: &Reply, consistency: Consistency) -> (Headers, BodyMeta) {
+    (
+        headers(reply, consistency, None).unfiltered(),
+        BodyMeta::of(reply, effective(consistency)),
+    )
+}
+
+/// The datacenters for failover.
+async fn failover<A: Api>(
+    server: &Server<A>,
+    query: &PreparedQuery,
+    is_needed: bool,
+) -> Result<Vec<String>, Error> {
+    let settings = &query.service.failover;
+    if !is_needed || (settings.nearest_n == 0 && settings.datacenters.is_empty()) {
+        return Ok(Vec::new());
+    }
+    let mut others: Vec<String> = server
+        .api()
+        .datacenters()
+        .await?
+        .into_iter()
+        .map(|one| one.name)
+        .collect();
+    others.retain(|name| name != server.datacenter());
+    Ok(prepared::failover(settings, &others))
+}
+
+fn shuffle<A: Api>(server: &Server<A>, entries: &mut [ServiceHealth]) {
+    for at in (1..entries.len()).rev() {
+        entries.swap(at, server.random().below(at as u64 + 1) as usize);
+    }
+}
+
+async fn explain<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: &str,
+) -> Result<Response, Error> {
+    let (query, (headers, meta)) = rendered(server, request, name).await?;
+    // The answer to this query holds only what the token may list.
+    let listed = read_now(server, &request.params, Query::PreparedQueries).await?;
+    let Answer::PreparedQueries(listed) = listed else {
+        return Err(unexpected());
+    };
+    if listed.iter().all(|one| one.id != query.id) {
+        return Err(denied());
+    }
+    let query = with_nulls(query);
+    let explained = Explained { query, meta };
+    Ok(headers.add_to(server.json(&request.params, &explained)))
+}
+
+/// The query for this name or id, with its template rendered, and the metadata of its reply.
+async fn rendered<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: &str,
+) -> Result<(PreparedQuery, (Headers, BodyMeta)), Error> {
+    let find = Query::PreparedQuery {
+        id_or_name: name.to_owned(),
+    };
+    let (reply, consistency) = reply_now(server, &request.params, find).await?;
+    let meta = meta_of(&reply, consistency);
+    let Answer::PreparedQuery(Some(query)) = reply.answer else {
+        return Err(not_found());
+    };
+    let query = prepared::render(&query, name).map_err(Error::internal)?;
+    Ok((query, meta))
+}
+
+async fn decode<A: Api>(
+    server: &Server<A>,
+    request: &mut Request,
+    id: Uuid,
+) -> Result<PreparedQuery, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let body: Body = json::decode(&body)?;
+    let query = body.into_query(id);
+    prepared::check(&query)
+        .map_err(|why| Error::internal(format!("Invalid prepared query: {why}")))?;
+    Ok(query)
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Body {
+    name: String,
+    session: String,
+    token: String,
+    template: TemplateBody,
+    service: ServiceBody,
+    dns: DnsBody,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct TemplateBody {
+    #[serde(rename = "type")]
+    kind: String,
+    regexp: String,
+    removeemptytags: bool,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ServiceBody {
+    service: String,
+    failover: FailoverBody,
+    onlypassing: bool,
+    ignorecheckids: Vec<String>,
+    near: String,
+    tags: Vec<String>,
+    nodemeta: BTreeMap<String, String>,
+    servicemeta: BTreeMap<String, String>,
+    connect: bool,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct FailoverBody {
+    nearestn: u32,
+    datacenters: Vec<String>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct DnsBody {
+    ttl: String,
+}
+
+impl Body {
+    fn into_query(self, id: Uuid) -> PreparedQuery {
+        let Self {
+            name,
+            session,
+            token,
+            template,
+            service,
+            dns,
+        } = self;
+        PreparedQuery {
+            id,
+            name,
+            session,
+            token,
+            template: QueryTemplate {
+                kind: template.kind,
+                regexp: template.regexp,
+                remove_empty_tags: template.removeemptytags,
+            },
+            service: QueryService {
+                service: service.service,
+                failover: QueryFailover {
+                    nearest_n: service.failover.nearestn,
+                    datacenters: service.failover.datacenters,
+                },
+                only_passing: service.onlypassing,
+                ignore_check_ids: service.ignorecheckids,
+                near: service.near,
+                tags: service.tags,
+                node_meta: service.nodemeta,
+                service_meta: service.servicemeta,
+                connect: service.connect,
+            },
+            dns: QueryDns { ttl: dns.ttl },
+            create_index: 0,
+            modify_index: 0,
+        }
+    }
+}

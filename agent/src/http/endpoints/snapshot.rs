@@ -1,0 +1,126 @@
+//! `/v1/snapshot`
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use hyper::StatusCode;
+
+use crate::consul_snapshot::{self, RestoreReport};
+use crate::formats::used_features;
+use crate::http::blocking::{check_scope, reply_now, set_leader_headers};
+use crate::http::error::Error;
+use crate::http::request::Request;
+use crate::http::response::{Body, Response, Value, empty};
+use crate::http::{Api, Server};
+use agent_client::archive::{self, ARCHIVE_BYTES_MAX};
+use agent_state::{AclToken, Command, Query, RESTORE_PART_BYTES, RestoreCommand, Store};
+
+/// How long a client may take to send a snapshot.
+const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// What to do about a snapshot above [`ARCHIVE_BYTES_MAX`], which no setting changes.
+const TOO_LARGE_REMEDY: &str = "Copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.";
+
+/// `/v1/snapshot`: saves or restores a snapshot.
+pub(crate) async fn handle<A: Api>(
+    server: &Server<A>,
+    request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    match request.method.as_str() {
+        "PUT" => restore(server, request).await,
+        _ => save(server, &request).await,
+    }
+}
+
+async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let (leader, _) = reply_now(server, &request.params, Query::Noop).await?;
+    let saved = server.api().save(request.params.has("stale")).await?;
+    let index = saved.about.index.max(1);
+    let pieces = archive::write(&saved.about, saved.pieces);
+    let body = Body::Stream(futures::stream::iter(pieces).boxed());
+    let mut response = Response::new(StatusCode::OK, body);
+    response.set("Content-Type", Value::Static("application/octet-stream"));
+    response.set("X-Consul-Index", Value::Number(index));
+    set_leader_headers(&mut response, &leader);
+    Ok(response)
+}
+
+/// Restores a snapshot, of this project or of Consul. The whole archive is checked first, so that an invalid one never
+/// reaches the Raft log.
+async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
+    // An unknown datacenter is reported before a large archive has arrived, and whatever the archive is.
+    reply_now(server, &request.params, Query::Noop).await?;
+    let body = request.body_within(ARCHIVE_BYTES_MAX, None, ARRIVAL_TIME_MAX);
+    let body = body.await.map_err(|error| match error.status {
+        StatusCode::PAYLOAD_TOO_LARGE => Error {
+            text: format!("{} {TOO_LARGE_REMEDY}", error.text).into(),
+            ..error
+        },
+        _ => error,
+    })?;
+    let (token, acl) = (request.token.0.clone(), server.settings().acl);
+    let initial_token = server.api().initial_token();
+    let checked = tokio::task::spawn_blocking(move || check(&body, &token, acl, initial_token));
+    let checked = checked
+        .await
+        .map_err(|error| Error::internal(error.to_string()))?;
+    let (state, features, report) = checked.map_err(Error::bad_request)?;
+    // An older server would refuse in the log what the others restore, and have another state from then on.
+    if let Some(tag) = features
+        .iter()
+        .find(|tag| !server.api().servers_support(tag))
+    {
+        return Err(Error::internal(format!(
+            "a server in this cluster runs a version that cannot read this snapshot ({tag}): upgrade it first"
+        )));
+    }
+    let id = server.random().uuid();
+    let crc32c = crc32c::crc32c(&state);
+    let mut parts = 0;
+    for start in (0..state.len()).step_by(RESTORE_PART_BYTES) {
+        let bytes = state.slice(start..state.len().min(start + RESTORE_PART_BYTES));
+        let number = parts;
+        let part = RestoreCommand::Part { id, number, bytes };
+        server.apply(Command::Restore(part)).await?;
+        parts += 1;
+    }
+    let commit = RestoreCommand::Commit { id, parts, crc32c };
+    server.apply(Command::Restore(commit)).await?;
+    tracing::info!(target: "http", bytes = state.len(), "Restored a saved state");
+    let Some(report) = report else {
+        return Ok(empty(StatusCode::OK));
+    };
+    for item in &report.left_out {
+        tracing::warn!(target: "http", %item, "Not restored from the snapshot of Consul");
+    }
+    Ok(server.json(&request.params, &report))
+}
+
+/// Returns the state to restore, the gossip tags of the features that it uses and, for a snapshot of Consul, the answer.
+fn check(
+    archive: &Bytes,
+    token: &str,
+    acl: bool,
+    initial_token: Option<AclToken>,
+) -> Result<(Bytes, Vec<&'static str>, Option<RestoreReport>), String> {
+    let features = |store: &Store| {
+        let used = used_features(store).map(|feature| feature.tag);
+        used.collect::<Vec<_>>()
+    };
+    if consul_snapshot::is_archive(archive) {
+        let mut snapshot = consul_snapshot::read(archive).map_err(|error| error.to_string())?;
+        let report = snapshot.report(token, acl);
+        if let Some(token) = initial_token {
+            snapshot.add_initial_token(token);
+        }
+        let store = &snapshot.store;
+        return Ok((store.encode().into(), features(store), Some(report)));
+    }
+    let (_, state) = archive::read(archive).map_err(|error| error.to_string())?;
+    match Store::decode(&state) {
+        Ok(store) => Ok((state, features(&store), None)),
+        Err(error) => Err(format!("the saved state cannot be read: {error}")),
+    }
+}

@@ -1,0 +1,111 @@
+//! Names of the operations that rate limits apply to. The `rate-limit` config entry can exclude them.
+
+/// All names.
+const NAMES: [&str; 80] = [
+    "ACL.AuthMethodDelete",
+    "ACL.AuthMethodList",
+    "ACL.AuthMethodRead",
+    "ACL.AuthMethodSet",
+    "ACL.BindingRuleDelete",
+    "ACL.BindingRuleList",
+    "ACL.BindingRuleRead",
+    "ACL.BindingRuleSet",
+    "ACL.BootstrapTokens",
+    "ACL.Login",
+    "ACL.Logout",
+    "ACL.OIDCAuthURL",
+    "ACL.OIDCCallback",
+    "ACL.PolicyDelete",
+    "ACL.PolicyList",
+    "ACL.PolicyRead",
+    "ACL.PolicySet",
+    "ACL.ReplicationStatus",
+    "ACL.RoleDelete",
+    "ACL.RoleList",
+    "ACL.RoleRead",
+    "ACL.RoleSet",
+    "ACL.TokenDelete",
+    "ACL.TokenList",
+    "ACL.TokenRead",
+    "ACL.TokenSet",
+    "Catalog.Deregister",
+    "Catalog.GatewayServices",
+    "Catalog.ListDatacenters",
+    "Catalog.ListNodes",
+    "Catalog.ListServices",
+    "Catalog.NodeServices",
+    "Catalog.Register",
+    "Catalog.ServiceNodes",
+    "Catalog.VirtualIPForService",
+    "ConfigEntry.Apply",
+    "ConfigEntry.Delete",
+    "ConfigEntry.Get",
+    "ConfigEntry.List",
+    "ConnectCA.ConfigurationGet",
+    "ConnectCA.ConfigurationSet",
+    "ConnectCA.Roots",
+    "ConnectCA.Sign",
+    "ConnectCA.SignIntermediate",
+    "Coordinate.ListNodes",
+    "Coordinate.Node",
+    "Coordinate.Update",
+    "DiscoveryChain.Get",
+    "Health.ChecksInState",
+    "Health.NodeChecks",
+    "Health.ServiceChecks",
+    "Health.ServiceNodes",
+    "Intention.Check",
+    "Intention.Match",
+    "Internal.Apply",
+    "Internal.AssignManualServiceVIPs",
+    "Internal.EventFire",
+    "Internal.ExportedPeeredServices",
+    "Internal.GatewayIntentions",
+    "Internal.GatewayServiceDump",
+    "Internal.KeyringOperation",
+    "Internal.NodeDump",
+    "Internal.NodeInfo",
+    "Internal.OIDCAuthMethods",
+    "Internal.ServiceDump",
+    "Internal.ServiceTopology",
+    "KVS.Apply",
+    "KVS.Get",
+    "KVS.List",
+    "KVS.ListKeys",
+    "PreparedQuery.Apply",
+    "PreparedQuery.Get",
+    "PreparedQuery.List",
+    "Session.Apply",
+    "Session.Get",
+    "Session.List",
+    "Session.NodeSessions",
+    "Session.Renew",
+    "Txn.Apply",
+    "Txn.Read",
+];
+
+/// Finds a name. Its case does not matter.
+pub(crate) fn operation_name(name: &str) -> Option<&'static str> {
+    let mut names = NAMES.into_iter();
+    names.find(|known| known.eq_ignore_ascii_case(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The names are where requests are classified, in `operations.rs`.
+    #[test]
+    fn the_list_has_every_limited_operation() {
+        let source = include_str!("operations.rs");
+        let (source, _) = source.split_once("#[cfg(test)]").unwrap();
+        let parts: Vec<&str> = source.split('"').collect();
+        let literals = parts.chunks_exact(2).map(|two| (two[0], two[1]));
+        let limited = literals
+            .filter(|(before, name)| !before.trim_end().ends_with("exempt(") && name.contains('.'));
+        let mut limited: Vec<&str> = limited.map(|(_, name)| name).collect();
+        limited.sort_unstable();
+        limited.dedup();
+        assert_eq!(NAMES.to_vec(), limited);
+    }
+}
