@@ -8,7 +8,7 @@
 //! - `crd`: the custom resources
 //! - `names`: names and labels of Kubernetes objects
 //! - `agent_config`: the configuration that a spec gives to agents
-//! - `pod_security`: the security context of all pods
+//! - `pods`: what the spec says about all pods
 //! - `observe`: the observed state
 //! - `plan`: the planner
 //! - `problem`: what is impossible, and the remedy
@@ -32,7 +32,7 @@ mod live_settings;
 mod names;
 pub mod observe;
 pub mod plan;
-mod pod_security;
+mod pods;
 pub mod problem;
 mod security;
 mod status;

@@ -1,14 +1,16 @@
 //! The Job that takes or restores a snapshot. Its pod meets the Pod Security level `restricted`.
 //! Pure.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use serde_json::{Value, json};
 
 use super::location::{self, Location};
 use super::{JOB, SCHEDULE};
-use crate::crd::{ConsulCluster, ConsulClusterSpec, S3Destination, Stage};
+use crate::crd::{ConsulCluster, S3Destination, Stage};
 use crate::names;
-use crate::pod_security;
+use crate::pods::{self, Pod, PodKind};
 use crate::security;
 use crate::security::agent_files::{self, HTTPS_PORT};
 
@@ -89,14 +91,16 @@ pub(crate) fn job(request: &JobRequest<'_>) -> Value {
         "ConsulRestore" => "restore",
         _ => "snapshot",
     };
-    let mut labels = json!({
-        "app.kubernetes.io/name": "consul",
-        "app.kubernetes.io/managed-by": names::MANAGER,
-        JOB: what,
-    });
-    if let Some(schedule) = job_owner.schedule {
-        labels[SCHEDULE] = json!(schedule);
-    }
+    let labels = [
+        ("app.kubernetes.io/name", "consul"),
+        ("app.kubernetes.io/managed-by", names::MANAGER),
+        (JOB, what),
+    ];
+    let schedule = job_owner.schedule.map(|schedule| (SCHEDULE, schedule));
+    let labels = labels.into_iter().chain(schedule);
+    let labels: BTreeMap<_, _> = labels
+        .map(|(key, value)| (key.into(), value.into()))
+        .collect();
     json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
@@ -119,12 +123,12 @@ pub(crate) fn job(request: &JobRequest<'_>) -> Value {
             // Never runs two pods at a time, even if the node of the first one does not respond.
             "podReplacementPolicy": "Failed",
             "suspend": suspended,
-            "template": {"metadata": {"labels": labels}, "spec": pod(request)},
+            "template": template(request, labels.clone()),
         },
     })
 }
 
-fn pod(request: &JobRequest<'_>) -> Value {
+fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Value {
     let mut volumes = Vec::new();
     let mut mounts = Vec::new();
     // The servers are in the same cluster, whatever proxy the platform gives to its pods.
@@ -164,29 +168,26 @@ fn pod(request: &JobRequest<'_>) -> Value {
         }
     }
     let args = arguments(request);
-    let mut container = container(request.cluster, request.image, &args, &env, &mounts);
-    if let Some(resources) = request.resources {
-        container["resources"] = json!(resources);
-    }
-    let mut pod = pod_with(request.cluster, &container, &volumes);
+    let resources = request.resources.map(|resources| json!(resources));
+    let pod = Pod {
+        kind: PodKind::Job { resources },
+        labels,
+        container: container(request.image, &args, &env, &mounts),
+        volumes,
+    };
+    let mut template = pods::template(request.cluster, pod);
     let account = destination.s3.as_ref();
     if let Some(account) = account.and_then(|s3| s3.service_account_name.as_ref()) {
-        pod["serviceAccountName"] = json!(account);
+        template["spec"]["serviceAccountName"] = json!(account);
     }
-    pod
+    template
 }
 
 /// The container of a Job, which runs the agent with these arguments and writes to [`REPORT`].
-pub(crate) fn container(
-    cluster: &ConsulCluster,
-    image: &str,
-    args: &[String],
-    env: &[Value],
-    mounts: &[Value],
-) -> Value {
+pub(crate) fn container(image: &str, args: &[String], env: &[Value], mounts: &[Value]) -> Value {
     // Kubernetes would expand `$(`.
     let args: Vec<_> = args.iter().map(|arg| arg.replace("$(", "$$(")).collect();
-    let mut container = json!({
+    json!({
         "name": names::CONTAINER,
         "image": image,
         "args": args,
@@ -195,52 +196,8 @@ pub(crate) fn container(
         "terminationMessagePath": REPORT,
         // The agent prints its error to stderr.
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "runAsNonRoot": true,
-            "capabilities": {"drop": ["ALL"]},
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
-    });
-    if let Some(policy) = cluster.spec.image_pull_policy {
-        container["imagePullPolicy"] = json!(policy);
-    }
-    container
-}
-
-/// The pod of a Job, with the identity and the scheduling rules of the cluster's own pods.
-pub(crate) fn pod_with(cluster: &ConsulCluster, container: &Value, volumes: &[Value]) -> Value {
-    let spec = &cluster.spec;
-    let name = cluster.metadata.name.as_deref().unwrap_or_default();
-    let mut pod = json!({
-        "restartPolicy": "Never",
-        "serviceAccountName": spec.service_account(name),
-        // Only for the Kubernetes API. The token for an IAM role comes in a volume that EKS adds.
-        "automountServiceAccountToken": false,
-        "enableServiceLinks": false,
-        "securityContext": pod_security::context(spec),
-        "containers": [container],
-        "volumes": volumes,
-    });
-    schedule(&mut pod, spec);
-    pod
-}
-
-/// Scheduling rules of the cluster's own pods.
-fn schedule(pod: &mut Value, spec: &ConsulClusterSpec) {
-    if !spec.image_pull_secrets.is_empty() {
-        pod["imagePullSecrets"] = json!(spec.image_pull_secrets);
-    }
-    if !spec.tolerations.is_empty() {
-        pod["tolerations"] = json!(spec.tolerations);
-    }
-    if !spec.node_selector.is_empty() {
-        pod["nodeSelector"] = json!(spec.node_selector);
-    }
-    if let Some(class) = &spec.priority_class_name {
-        pod["priorityClassName"] = json!(class);
-    }
+        "securityContext": pods::container_security_context(),
+    })
 }
 
 fn credentials(s3: &S3Destination) -> Vec<Value> {

@@ -4,7 +4,6 @@
 
 mod data_copy;
 mod image_check;
-mod pod_additions;
 mod pod_template;
 mod revision;
 mod secrets;

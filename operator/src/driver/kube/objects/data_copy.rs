@@ -1,10 +1,13 @@
 //! The Job that copies the data of another cluster into this one, for `spec.bootstrap.from`.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::{Kind, Object, names, own_name};
-use crate::backup::job::{REPORT, container, pod_with};
+use crate::backup::job::{REPORT, container};
 use crate::crd::{BootstrapSource, ConsulCluster, CopiedCatalog, Stage, TOKEN_KEY};
+use crate::pods::{self, Pod, PodKind};
 use crate::security;
 use crate::security::agent_files::{self, HTTPS_PORT};
 
@@ -18,9 +21,8 @@ const FROM_MOUNT: &str = "/from";
 /// The Job. Its label [`names::REVISION`] stands for everything that its pod gets, so that a
 /// corrected spec leads to another one.
 pub(crate) fn data_copy(cluster: &ConsulCluster, from: &BootstrapSource, image: &str) -> Object {
-    let mut labels = json!(names::labels(own_name(cluster)));
-    labels[names::ROLE] = json!(names::DATA_COPY);
-    let template = json!({"metadata": {"labels": labels}, "spec": pod(cluster, from, image)});
+    let template = template(cluster, from, image);
+    let mut labels = json!(labels(cluster));
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
     let kind = Kind::Job;
     let mut value = kind.object(cluster, &names::data_copy(own_name(cluster), uid));
@@ -35,7 +37,13 @@ pub(crate) fn data_copy(cluster: &ConsulCluster, from: &BootstrapSource, image: 
     Object { kind, value }
 }
 
-fn pod(cluster: &ConsulCluster, from: &BootstrapSource, image: &str) -> Value {
+fn labels(cluster: &ConsulCluster) -> BTreeMap<String, String> {
+    let mut labels = names::labels(own_name(cluster));
+    labels.insert(names::ROLE.to_owned(), names::DATA_COPY.to_owned());
+    labels
+}
+
+fn template(cluster: &ConsulCluster, from: &BootstrapSource, image: &str) -> Value {
     let mut args = vec![
         "migrate".to_owned(),
         format!("-from={}", from.address),
@@ -60,9 +68,14 @@ fn pod(cluster: &ConsulCluster, from: &BootstrapSource, image: &str) -> Value {
     add_source(from, &mut args, &mut mount);
     // Both clusters are reached directly, whatever proxy the platform gives to its pods.
     let env = [json!({"name": "NO_PROXY", "value": "*"})];
-    let mut container = container(cluster, image, &args, &env, &mounts);
-    container["resources"] = json!({"requests": {"cpu": "10m", "memory": "64Mi"}});
-    pod_with(cluster, &container, &volumes)
+    let resources = Some(json!({"requests": {"cpu": "10m", "memory": "64Mi"}}));
+    let pod = Pod {
+        kind: PodKind::Job { resources },
+        labels: labels(cluster),
+        container: container(image, &args, &env, &mounts),
+        volumes,
+    };
+    pods::template(cluster, pod)
 }
 
 /// The access to this cluster, through the Service that selects ready servers.

@@ -1,7 +1,7 @@
 //! The Job that checks another image. Its pod is that of a server, with a command that validates the
 //! configuration instead of starting the agent. So it fails for the reasons for which a server would.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::pod_template::{PodRole, unnamed};
 use super::{Kind, Object, names, own_name, support};
@@ -13,28 +13,25 @@ const TIME_LIMIT_SECONDS: u32 = 3600;
 /// Time until Kubernetes deletes a Job that has ended. After that, a refused image is checked again.
 const KEPT_SECONDS: u32 = 3600;
 
-/// What the pod has in common with that of a server. Without the rules that keep servers apart.
-const POD_FIELDS: [&str; 9] = [
-    "serviceAccountName",
-    "automountServiceAccountToken",
-    "enableServiceLinks",
-    "securityContext",
-    "imagePullSecrets",
-    "tolerations",
-    "nodeSelector",
-    "priorityClassName",
+/// Fields of a server's pod that this one does not take over as they are, such as the rules that keep
+/// servers apart. It gets all others.
+const OWN_POD_FIELDS: [&str; 5] = [
+    "terminationGracePeriodSeconds",
+    "topologySpreadConstraints",
+    "affinity",
+    "containers",
     "volumes",
 ];
 
-/// What the container has in common with that of an agent.
-const CONTAINER_FIELDS: [&str; 7] = [
-    "name",
-    "image",
-    "imagePullPolicy",
-    "env",
-    "volumeMounts",
-    "securityContext",
-    "terminationMessagePolicy",
+/// The same for the agent's container.
+const OWN_CONTAINER_FIELDS: [&str; 7] = [
+    "args",
+    "envFrom",
+    "ports",
+    "readinessProbe",
+    "startupProbe",
+    "livenessProbe",
+    "resources",
 ];
 
 /// The Job for an image. Its name stands for the image, the configuration and everything else that
@@ -63,7 +60,8 @@ fn template(cluster: &ConsulCluster, image: &str) -> Value {
         // Part of the node name. A StatefulSet sets it for its pods.
         labels.insert("apps.kubernetes.io/pod-index".to_owned(), json!("0"));
     }
-    let mut pod = common(&server["spec"], &POD_FIELDS);
+    let mut pod = without(&server["spec"], &OWN_POD_FIELDS);
+    pod["volumes"] = server["spec"]["volumes"].clone();
     pod["restartPolicy"] = json!("Never");
     // The image may be for the processors of some nodes only.
     let nodes = &server["spec"]["affinity"]["nodeAffinity"];
@@ -78,7 +76,7 @@ fn template(cluster: &ConsulCluster, image: &str) -> Value {
 }
 
 fn container(agent: &Value) -> Value {
-    let mut container = common(agent, &CONTAINER_FIELDS);
+    let mut container = without(agent, &OWN_CONTAINER_FIELDS);
     let report = format!("-report={REPORT}");
     let mut args = vec![json!("validate"), json!(report)];
     // All but the command `agent`.
@@ -93,10 +91,9 @@ fn container(agent: &Value) -> Value {
     container
 }
 
-/// These fields of an object, if it has them.
-fn common(object: &Value, fields: &[&str]) -> Value {
-    let found = fields
-        .iter()
-        .filter_map(|field| Some(((*field).to_owned(), object.get(*field)?.clone())));
-    Value::Object(found.collect::<Map<String, Value>>())
+/// An object without these fields.
+fn without(object: &Value, fields: &[&str]) -> Value {
+    let mut kept = object.as_object().cloned().unwrap_or_default();
+    kept.retain(|field, _| !fields.contains(&field.as_str()));
+    Value::Object(kept)
 }

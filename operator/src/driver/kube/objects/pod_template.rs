@@ -1,12 +1,12 @@
 //! Pod templates, for the Pod Security level `restricted`.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::revision::Revision;
 use super::support::{self, permit_of};
 use super::{names, own_name};
-use crate::crd::{ConsulCluster, ConsulClusterSpec};
-use crate::pod_security;
+use crate::crd::ConsulCluster;
+use crate::pods::{self, Pod, PodKind};
 use crate::security;
 use crate::security::agent_files::{self, HTTPS_PORT};
 
@@ -14,8 +14,6 @@ use crate::security::agent_files::{self, HTTPS_PORT};
 const DATA: &str = "/consul/data";
 /// Mount path of the configuration.
 const CONFIG: &str = "/consul/config";
-/// Termination grace period. A leave with a leadership transfer takes up to 20 s.
-const GRACE_SECONDS: i64 = 30;
 
 /// What the pods of a template run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,45 +69,31 @@ pub(super) fn template(cluster: &ConsulCluster, image: &str, what: PodRole) -> (
 
 /// The pod template without that label.
 pub(super) fn unnamed(cluster: &ConsulCluster, image: &str, what: PodRole) -> Value {
-    let spec = &cluster.spec;
     let name = own_name(cluster);
-    let mut pod = json!({
-        "serviceAccountName": spec.service_account(name),
-        "automountServiceAccountToken": false,
-        "enableServiceLinks": false,
-        "terminationGracePeriodSeconds": GRACE_SECONDS,
-        "securityContext": pod_security::context(spec),
-        "containers": [container(cluster, image, what)],
-        "volumes": [{"name": "config", "configMap": {"name": names::config(name)}}],
-    });
+    let mut volumes = vec![json!({"name": "config", "configMap": {"name": names::config(name)}})];
     if secured(cluster) {
         let secret = json!({"secretName": names::agent_secrets(name, what.is_server()), "defaultMode": 0o440});
-        push(
-            &mut pod["volumes"],
-            json!({"name": "secure", "secret": secret}),
-        );
+        volumes.push(json!({"name": "secure", "secret": secret}));
     }
-    if (what.is_server() && spec.ephemeral) || !what.is_server() {
-        push(&mut pod["volumes"], json!({"name": "data", "emptyDir": {}}));
+    if cluster.spec.ephemeral || !what.is_server() {
+        volumes.push(json!({"name": "data", "emptyDir": {}}));
     }
-    if let Some(pod) = pod.as_object_mut() {
-        schedule(pod, cluster, what);
-    }
-    super::pod_additions::add(&mut pod, spec, what);
     let mut labels = names::labels(name);
     labels.extend(names::pods(name, what.role()));
-    let mut annotations = json!({});
-    if let Some(more) = &spec.pod_metadata {
-        // The operator's labels take precedence: Services and StatefulSets select pods by them.
-        let own = std::mem::take(&mut labels);
-        labels = more.labels.clone();
-        labels.extend(own);
-        annotations = json!(more.annotations);
-    }
     if what == PodRole::Servers {
         labels.insert(names::SERVES.to_owned(), "true".to_owned());
     }
-    json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": pod})
+    let pod = Pod {
+        kind: match what {
+            PodRole::FirstServer | PodRole::Servers => PodKind::Server,
+            PodRole::Clients => PodKind::Client,
+            PodRole::ClientAgents => PodKind::NodeClient,
+        },
+        labels,
+        container: container(cluster, image, what),
+        volumes,
+    };
+    pods::template(cluster, pod)
 }
 
 fn push(list: &mut Value, item: Value) {
@@ -174,26 +158,13 @@ fn container(cluster: &ConsulCluster, image: &str, what: PodRole) -> Value {
             {"name": "data", "mountPath": DATA},
             {"name": "config", "mountPath": CONFIG, "readOnly": true},
         ],
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "runAsNonRoot": true,
-            "capabilities": {"drop": ["ALL"]},
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        "securityContext": pods::container_security_context(),
     });
     if secured(cluster) {
         let mount = json!({"name": "secure", "mountPath": agent_files::MOUNT, "readOnly": true});
         push(&mut container["volumeMounts"], mount);
     }
     probes(&mut container, cluster, what);
-    let spec = &cluster.spec;
-    if let Some(policy) = spec.image_pull_policy {
-        container["imagePullPolicy"] = json!(policy);
-    }
-    if let (Some(resources), true) = (&spec.resources, what.is_server()) {
-        container["resources"] = json!(resources);
-    }
     container
 }
 
@@ -279,52 +250,4 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
     // Kubernetes would expand `$(`.
     args.extend(spec.extra_args.iter().map(|arg| arg.replace("$(", "$$(")));
     args
-}
-
-fn schedule(pod: &mut Map<String, Value>, cluster: &ConsulCluster, what: PodRole) {
-    let ConsulClusterSpec {
-        image_pull_secrets,
-        affinity,
-        topology_spread_constraints,
-        tolerations,
-        node_selector,
-        priority_class_name,
-        ..
-    } = &cluster.spec;
-    let mut put = |key: &str, value: Value| pod.insert(key.to_owned(), value);
-    if !image_pull_secrets.is_empty() {
-        put("imagePullSecrets", json!(image_pull_secrets));
-    }
-    if !tolerations.is_empty() {
-        put("tolerations", json!(tolerations));
-    }
-    if !node_selector.is_empty() {
-        put("nodeSelector", json!(node_selector));
-    }
-    if let Some(class) = priority_class_name {
-        put("priorityClassName", json!(class));
-    }
-    if !what.is_server() {
-        return;
-    }
-    if !topology_spread_constraints.is_empty() {
-        put(
-            "topologySpreadConstraints",
-            json!(topology_spread_constraints),
-        );
-    }
-    // Only preferred: a required rule would leave pods unscheduled in a small Kubernetes cluster.
-    let apart = json!({
-        "podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{
-            "weight": 100,
-            "podAffinityTerm": {
-                "topologyKey": "kubernetes.io/hostname",
-                "labelSelector": {"matchLabels": names::pods(own_name(cluster), "server")},
-            },
-        }]},
-    });
-    put(
-        "affinity",
-        affinity.as_ref().map_or(apart, |affinity| json!(affinity)),
-    );
 }
