@@ -8,14 +8,13 @@ mod cluster_cache;
 pub mod consul_objects;
 mod health;
 pub(crate) mod lease;
-mod look;
 mod metrics;
+mod reconcile;
 mod requeue;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt as _, StreamExt as _};
@@ -42,8 +41,8 @@ use crate::plan::Step;
 
 use cluster_cache::{ClusterCache, Key};
 pub use health::{Health, serve};
-use look::{reconcile_cluster, reconcile_if_changed};
 pub use metrics::Metrics;
+use reconcile::{reconcile_cluster, reconcile_if_changed};
 
 /// Maximum number of concurrent reconciliations. Each mostly waits for responses.
 const CONCURRENCY: u16 = 32;
@@ -220,7 +219,7 @@ where
 
 async fn reconcile(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Result<Action, Error> {
     let key: Key = (object.namespace().unwrap_or_default(), object.name_any());
-    worker.metrics.reconciles.fetch_add(1, Ordering::Relaxed);
+    worker.metrics.reconciles.inc();
     if object.metadata.deletion_timestamp.is_some() {
         // Kubernetes deletes the objects through their owner references, and volumes as the
         // StatefulSet's retention policy says.
@@ -233,8 +232,8 @@ async fn reconcile(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Result<A
         Ok((step, pause)) => {
             worker.metrics.step(&step);
             worker.cache.succeeded(&key);
-            let known = u64::try_from(worker.cache.len()).unwrap_or(u64::MAX);
-            worker.metrics.clusters.store(known, Ordering::Relaxed);
+            let known = i64::try_from(worker.cache.len()).unwrap_or(i64::MAX);
+            worker.metrics.clusters.set(known);
             Ok(Action::requeue(pause))
         }
         Err(Error::Gone) => {

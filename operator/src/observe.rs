@@ -45,6 +45,9 @@ pub struct Observed {
     /// Volumes with the data of another ConsulCluster, while none has data of this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub foreign_volumes: Option<ForeignVolumes>,
+    /// Whether the objects of the clients cannot be applied. The planner then ignores the clients.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub clients_refused: bool,
 }
 
 /// Volumes that were copied or moved from another namespace or name.

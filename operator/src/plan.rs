@@ -18,6 +18,7 @@ mod hibernation;
 mod image_check;
 mod reconfigure;
 mod recovery;
+mod refusal;
 mod reload;
 pub mod safety;
 mod step;
@@ -29,6 +30,7 @@ pub(crate) use desired::hash;
 pub use desired::{Desired, MAX_SERVERS, Mode, Slot};
 pub use explain::explain;
 pub use health::RaisedAlarm;
+pub use refusal::{Refusal, RefusedObjects, STEPS_PER_OBSERVATION_MAX, after_refusal};
 pub use step::{KeepReason, Launch, QuorumRecovery, RecoveryOffer, Stall, Step, Waiting};
 
 /// Failed starts in a row after which the operator stalls instead of trying again.
@@ -76,6 +78,13 @@ const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 30] = [
 pub fn plan(desired: &Desired, observed: &Observed) -> Step {
     if desired.paused {
         return Step::Wait(Waiting::Paused);
+    }
+    if observed.clients_refused {
+        let (mut desired, mut observed) = (desired.clone(), observed.clone());
+        desired.client_slots.clear();
+        observed.clients.clear();
+        observed.clients_refused = false;
+        return plan(&desired, &observed);
     }
     let desired = hibernation::as_before(desired, observed);
     let state = ClusterState::new(&desired, observed);

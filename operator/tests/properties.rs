@@ -566,6 +566,7 @@ fn observed() -> impl Strategy<Value = Observed> {
     all.prop_map(
         |(bootstrap, servers, clients, image_check, hibernation, backup, copy)| Observed {
             foreign_volumes: None,
+            clients_refused: false,
             bootstrap,
             servers,
             clients,

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use operator::crd;
 use operator::driver::local::address::{BASE, address};
 use operator::observe::Observed;
-use operator::plan::{Desired, Step, plan};
+use operator::plan::{Desired, Refusal, Step, after_refusal, plan};
 use serde::Deserialize;
 use serde_yaml::with::singleton_map_recursive;
 
@@ -19,6 +19,10 @@ struct Scenario {
     spec: serde_yaml::Value,
     #[serde(default)]
     observed: serde_yaml::Value,
+    /// Why the planner's first steps cannot be carried out.
+    #[serde(default)]
+    refusals: Vec<Refusal>,
+    /// The step after those.
     expect: serde_yaml::Value,
     /// Expected part of the step's text.
     says: String,
@@ -54,14 +58,18 @@ fn every_scenario_gets_the_step_it_expects() {
         let desired = Desired::new(&cluster, |mode, number| {
             address(BASE, mode, number).to_string()
         });
-        let observed: Observed = match scenario.observed {
+        let mut observed: Observed = match scenario.observed {
             serde_yaml::Value::Null => Observed::default(),
             value => singleton_map_recursive::deserialize(value)
                 .unwrap_or_else(|e| panic!("{file}: observed: {e}")),
         };
         let expect: Step = singleton_map_recursive::deserialize(scenario.expect)
             .unwrap_or_else(|e| panic!("{file}: expect: {e}"));
-        let step = plan(&desired, &observed);
+        let mut step = plan(&desired, &observed);
+        for refusal in &scenario.refusals {
+            observed = after_refusal(&observed, &step, refusal).unwrap_or(observed);
+            step = plan(&desired, &observed);
+        }
         if step != expect || !step.to_string().contains(&scenario.says) {
             wrong.push(format!(
                 "{file}: {}\n  expected {expect:?}\n       got {step:?}\n      says {step}",

@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn metrics_are_answered() {
         let health = Health::default();
-        health.metrics.status_writes.store(7, Ordering::Relaxed);
+        health.metrics.status_writes.inc_by(7);
         let (status, text) = health.answer(&Method::GET, "/metrics");
         assert_eq!(status, StatusCode::OK);
         assert!(

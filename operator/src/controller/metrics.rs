@@ -1,11 +1,14 @@
 //! Metrics of the operator, in Prometheus' text format.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use prometheus::core::Collector;
+use prometheus::{
+    Counter, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts,
+    Registry, TextEncoder,
+};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -13,167 +16,203 @@ use crate::crd::{
     ConsulClusterStatus, ConsulSnapshotSchedule, ConsulSnapshotScheduleStatus, condition,
 };
 use crate::driver::kube::Error;
-use crate::plan::{Step, Waiting};
+use crate::plan::Step;
 
-/// Name, type and help text of every metric. Only metrics in this list are printed.
-const METRICS: [(&str, &str, &str); 25] = [
-    (
-        "operator_leader",
-        "gauge",
-        "Whether this replica is the leader.",
-    ),
-    ("operator_clusters", "gauge", "Number of clusters."),
-    (
-        "operator_reconciles_total",
-        "counter",
-        "Reconciliations of clusters.",
-    ),
-    (
-        "operator_reconcile_seconds",
-        "histogram",
-        "Duration of a reconciliation, including the queries of the agents.",
-    ),
-    (
-        "operator_reconcile_errors_total",
-        "counter",
-        "Failed reconciliations, by reason.",
-    ),
-    (
-        "operator_steps_total",
-        "counter",
-        "Steps carried out, by name.",
-    ),
-    (
-        "operator_waits_total",
-        "counter",
-        "Reconciliations that had to wait, by what they waited for.",
-    ),
-    (
-        "operator_status_writes_total",
-        "counter",
-        "Updates of a cluster's status.",
-    ),
-    (
-        "operator_wait_seconds_total",
-        "counter",
-        "Time between a reconciliation that had to wait and the next one that could continue: an upper bound for the operator's own delay.",
-    ),
+/// Name and help text of the gauges of a cluster.
+const CLUSTER_GAUGES: [(&str, &str); 11] = [
     (
         "operator_cluster_ready",
-        "gauge",
         "Whether the condition Ready is True.",
     ),
     (
         "operator_cluster_available",
-        "gauge",
         "Whether the cluster has a leader with a quorum (condition Available).",
     ),
     (
         "operator_cluster_stalled",
-        "gauge",
         "Whether the operator needs an administrator (condition Stalled).",
     ),
     (
         "operator_cluster_objects_applied",
-        "gauge",
-        "Whether nothing that the spec asks for is impossible (condition ObjectsApplied). Absent while that is not known.",
+        "Whether all objects were applied (condition ObjectsApplied). Absent while that is not known.",
     ),
     (
         "operator_cluster_hibernated",
-        "gauge",
         "Whether the agents are stopped because spec.hibernate is true.",
     ),
-    (
-        "operator_cluster_servers",
-        "gauge",
-        "Number of servers in the spec.",
-    ),
+    ("operator_cluster_servers", "Number of servers in the spec."),
     (
         "operator_cluster_ready_servers",
-        "gauge",
         "Number of servers that are caught-up voters.",
     ),
     (
         "operator_cluster_voters",
-        "gauge",
         "Number of voters in the Raft configuration.",
     ),
     (
         "operator_cluster_foreign_servers",
-        "gauge",
         "Number of servers of other clusters in the gossip pool.",
     ),
     (
         "operator_cluster_certificates_end_timestamp_seconds",
-        "gauge",
         "Earliest expiry of the agents' certificates. Absent without TLS.",
     ),
     (
-        "operator_backups_total",
-        "counter",
-        "Completed snapshots, by result: verified or failed.",
+        "operator_backup_size_bytes",
+        "Size of a cluster's latest verified snapshot.",
     ),
+];
+
+/// The same of a schedule.
+const SCHEDULE_GAUGES: [(&str, &str); 4] = [
     (
         "operator_backup_last_success_timestamp_seconds",
-        "gauge",
         "Time of a schedule's latest verified snapshot; 0 before the first one.",
     ),
     (
         "operator_backup_next_timestamp_seconds",
-        "gauge",
         "Time of a schedule's next snapshot; 0 if there is none.",
     ),
     (
         "operator_backup_failures",
-        "gauge",
         "Failed snapshots of a schedule since the latest successful one.",
     ),
     (
         "operator_backup_kept",
-        "gauge",
         "Number of verified snapshots of a schedule.",
-    ),
-    (
-        "operator_backup_size_bytes",
-        "gauge",
-        "Size of a cluster's latest verified snapshot.",
     ),
 ];
 
 /// Upper bounds of the histogram buckets, in seconds.
 const BUCKETS: [f64; 8] = [0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
 
-/// Name and labels.
-type Series = (&'static str, String);
 /// Gauges of one resource.
 type Gauges = Vec<(&'static str, f64)>;
 /// Namespace and name.
 type Place = (String, String);
 
 /// Values of all metrics.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Metrics {
     /// Number of reconciliations.
-    pub reconciles: AtomicU64,
+    pub reconciles: IntCounter,
     /// Number of status updates.
-    pub status_writes: AtomicU64,
+    pub status_writes: IntCounter,
     /// Number of known clusters.
-    pub clusters: AtomicU64,
-    /// Time between reconciliations that had to wait and the next one that could continue, in
-    /// milliseconds. An upper bound for the operator's own delay.
-    pub waited_millis: AtomicU64,
-    labelled: Mutex<Labelled>,
+    pub clusters: IntGauge,
+    /// Seconds between reconciliations that had to wait and the next one that could continue.
+    pub waited: Counter,
+    leader: IntGauge,
+    durations: Histogram,
+    errors: IntCounterVec,
+    steps: IntCounterVec,
+    waits: IntCounterVec,
+    backups: IntCounterVec,
+    /// Filled from `resources` for each scrape, so that no series outlives its resource.
+    gauges: BTreeMap<&'static str, GaugeVec>,
+    resources: Mutex<Resources>,
+    registry: Registry,
 }
 
 #[derive(Debug, Default)]
-struct Labelled {
-    counts: BTreeMap<Series, u64>,
-    buckets: [u64; BUCKETS.len()],
-    reconciliations: u64,
-    seconds: f64,
+struct Resources {
     clusters: BTreeMap<Place, Gauges>,
     /// Name of the schedule's cluster, and the gauges.
     schedules: BTreeMap<Place, (String, Gauges)>,
+}
+
+impl Default for Metrics {
+    fn default() -> Self {
+        let registry = Registry::new();
+        let r = &registry;
+        let gauge = |(name, help), labels: &[&str]| {
+            (
+                name,
+                register(r, GaugeVec::new(Opts::new(name, help), labels)),
+            )
+        };
+        let clusters = CLUSTER_GAUGES.map(|metric| gauge(metric, &["namespace", "cluster"]));
+        let schedules =
+            SCHEDULE_GAUGES.map(|metric| gauge(metric, &["namespace", "schedule", "cluster"]));
+        let durations = HistogramOpts::new(
+            "operator_reconcile_seconds",
+            "Duration of a reconciliation, including the queries of the agents.",
+        );
+        let waited = Counter::new(
+            "operator_wait_seconds_total",
+            "Time between a reconciliation that had to wait and the next one that could continue: an upper bound for the operator's own delay.",
+        );
+        Self {
+            reconciles: register(
+                r,
+                IntCounter::new("operator_reconciles_total", "Reconciliations of clusters."),
+            ),
+            status_writes: register(
+                r,
+                IntCounter::new(
+                    "operator_status_writes_total",
+                    "Updates of a cluster's status.",
+                ),
+            ),
+            clusters: register(r, IntGauge::new("operator_clusters", "Number of clusters.")),
+            waited: register(r, waited),
+            leader: register(
+                r,
+                IntGauge::new("operator_leader", "Whether this replica is the leader."),
+            ),
+            durations: register(r, Histogram::with_opts(durations.buckets(BUCKETS.into()))),
+            errors: register(
+                r,
+                IntCounterVec::new(
+                    Opts::new(
+                        "operator_reconcile_errors_total",
+                        "Failed reconciliations, by reason.",
+                    ),
+                    &["reason"],
+                ),
+            ),
+            steps: register(
+                r,
+                IntCounterVec::new(
+                    Opts::new("operator_steps_total", "Steps carried out, by name."),
+                    &["step"],
+                ),
+            ),
+            waits: register(
+                r,
+                IntCounterVec::new(
+                    Opts::new(
+                        "operator_waits_total",
+                        "Reconciliations that had to wait, by what they waited for.",
+                    ),
+                    &["for"],
+                ),
+            ),
+            backups: register(
+                r,
+                IntCounterVec::new(
+                    Opts::new(
+                        "operator_backups_total",
+                        "Completed snapshots, by result: verified or failed.",
+                    ),
+                    &["result"],
+                ),
+            ),
+            gauges: clusters.into_iter().chain(schedules).collect(),
+            resources: Mutex::default(),
+            registry,
+        }
+    }
+}
+
+fn register<M: Collector + Clone + 'static>(
+    registry: &Registry,
+    metric: prometheus::Result<M>,
+) -> M {
+    let metric = metric.expect("names and labels are valid");
+    let registered = registry.register(Box::new(metric.clone()));
+    registered.expect("names are unique");
+    metric
 }
 
 /// Serialized name of an enum variant.
@@ -202,62 +241,41 @@ fn reason(error: &Error) -> String {
     }
 }
 
-/// Escapes a label value.
-fn quoted(text: &str) -> String {
-    let text = text.replace('\\', "\\\\").replace('"', "\\\"");
-    format!("\"{}\"", text.replace('\n', "\\n"))
-}
-
 fn seconds(time: Option<&k8s_openapi::apimachinery::pkg::apis::meta::v1::Time>) -> f64 {
     // Whole seconds, far below 2^53.
     time.map_or(0.0, |time| time.0.as_second() as f64)
 }
 
 impl Metrics {
-    fn labelled(&self) -> MutexGuard<'_, Labelled> {
-        self.labelled.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn count(&self, name: &'static str, label: &str, value: &str) {
-        let mut labelled = self.labelled();
-        let series = (name, format!("{label}={}", quoted(value)));
-        *labelled.counts.entry(series).or_default() += 1;
+    fn resources(&self) -> MutexGuard<'_, Resources> {
+        self.resources
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the duration of a reconciliation.
     pub fn reconciled(&self, took: Duration) {
-        let mut labelled = self.labelled();
-        let took = took.as_secs_f64();
-        for (count, bound) in labelled.buckets.iter_mut().zip(BUCKETS) {
-            *count += u64::from(took <= bound);
-        }
-        labelled.reconciliations += 1;
-        labelled.seconds += took;
+        self.durations.observe(took.as_secs_f64());
     }
 
     /// Records a step or wait.
     pub fn step(&self, step: &Step) {
         match step {
-            Step::Wait(waiting) => self.waits(waiting),
+            Step::Wait(waiting) => self.waits.with_label_values(&[variant(waiting)]).inc(),
             Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {}
-            other => self.count("operator_steps_total", "step", &variant(other)),
+            other => self.steps.with_label_values(&[variant(other)]).inc(),
         }
-    }
-
-    fn waits(&self, waiting: &Waiting) {
-        self.count("operator_waits_total", "for", &variant(waiting));
     }
 
     /// Records a failed reconciliation.
     pub fn failed(&self, error: &Error) {
-        let reason = reason(error);
-        self.count("operator_reconcile_errors_total", "reason", &reason);
+        self.errors.with_label_values(&[reason(error)]).inc();
     }
 
     /// Records a completed snapshot.
     pub fn backup_ended(&self, good: bool) {
         let result = if good { "verified" } else { "failed" };
-        self.count("operator_backups_total", "result", result);
+        self.backups.with_label_values(&[result]).inc();
     }
 
     /// Updates the gauges of a cluster.
@@ -296,18 +314,18 @@ impl Metrics {
         if let Some(last) = &status.last_backup {
             all.push(("operator_backup_size_bytes", last.size_bytes as f64));
         }
-        self.labelled().clusters.insert(place.clone(), all);
+        self.resources().clusters.insert(place.clone(), all);
     }
 
     /// Removes the gauges of a deleted cluster.
     pub fn forget_cluster(&self, place: &Place) {
-        self.labelled().clusters.remove(place);
+        self.resources().clusters.remove(place);
     }
 
     /// Removes the gauges of all other clusters.
     pub fn retain_clusters(&self, known: &BTreeSet<Place>) {
-        let mut labelled = self.labelled();
-        labelled.clusters.retain(|place, _| known.contains(place));
+        let mut resources = self.resources();
+        resources.clusters.retain(|place, _| known.contains(place));
     }
 
     /// Updates the gauges of a schedule.
@@ -332,115 +350,67 @@ impl Metrics {
         ];
         let cluster = schedule.spec.cluster.clone();
         let place = (namespace.to_owned(), name);
-        self.labelled().schedules.insert(place, (cluster, all));
+        self.resources().schedules.insert(place, (cluster, all));
     }
 
     /// Removes the gauges of a deleted schedule.
     pub fn forget_schedule(&self, namespace: &str, name: &str) {
         let place = (namespace.to_owned(), name.to_owned());
-        self.labelled().schedules.remove(&place);
+        self.resources().schedules.remove(&place);
     }
 
     /// Removes the gauges of all other schedules.
     pub fn retain_schedules(&self, known: &BTreeSet<Place>) {
-        let mut labelled = self.labelled();
-        labelled.schedules.retain(|place, _| known.contains(place));
+        let mut resources = self.resources();
+        resources.schedules.retain(|place, _| known.contains(place));
     }
 
     /// Names of all metrics, as Prometheus stores them.
     pub fn names() -> Vec<String> {
-        let parts = |(name, kind, _): &(&str, &str, &str)| match *kind {
-            "histogram" => ["_bucket", "_sum", "_count"]
-                .map(|part| format!("{name}{part}"))
-                .to_vec(),
-            _ => vec![(*name).to_owned()],
-        };
-        METRICS.iter().flat_map(parts).collect()
+        let metrics = Self::default();
+        // A metric with labels is only printed if it has a series.
+        for counter in [
+            &metrics.errors,
+            &metrics.steps,
+            &metrics.waits,
+            &metrics.backups,
+        ] {
+            counter.with_label_values(&[""]).inc();
+        }
+        let text = metrics.text(false);
+        let series = text.lines().filter(|line| !line.starts_with('#'));
+        let names = series.filter_map(|line| line.split(['{', ' ']).next());
+        names
+            .chain(metrics.gauges.into_keys())
+            .map(str::to_owned)
+            .collect()
     }
 
     /// All metrics in Prometheus' text format.
     pub(super) fn text(&self, leads: bool) -> String {
-        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed) as f64;
-        let mut lines: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        let mut put = |name: &'static str, labels: &str, value: f64| {
-            let labels = match labels {
-                "" => String::new(),
-                labels => format!("{{{labels}}}"),
-            };
-            let line = format!("{name}{labels} {value}");
-            lines.entry(name).or_default().push(line);
+        self.leader.set(leads.into());
+        let resources = self.resources();
+        self.gauges.values().for_each(GaugeVec::reset);
+        let set = |gauges: &Gauges, labels: &[&String]| {
+            for (name, value) in gauges {
+                self.gauges[name].with_label_values(labels).set(*value);
+            }
         };
-        put("operator_leader", "", f64::from(u8::from(leads)));
-        put("operator_clusters", "", read(&self.clusters));
-        put("operator_reconciles_total", "", read(&self.reconciles));
-        put(
-            "operator_status_writes_total",
-            "",
-            read(&self.status_writes),
-        );
-        put(
-            "operator_wait_seconds_total",
-            "",
-            read(&self.waited_millis) / 1000.0,
-        );
-        let labelled = self.labelled();
-        for ((name, labels), count) in &labelled.counts {
-            put(name, labels, *count as f64);
+        for ((namespace, cluster), gauges) in &resources.clusters {
+            set(gauges, &[namespace, cluster]);
         }
-        for ((namespace, cluster), all) in &labelled.clusters {
-            let labels = format!(
-                "namespace={},cluster={}",
-                quoted(namespace),
-                quoted(cluster)
-            );
-            all.iter()
-                .for_each(|(name, value)| put(name, &labels, *value));
+        for ((namespace, schedule), (cluster, gauges)) in &resources.schedules {
+            set(gauges, &[namespace, schedule, cluster]);
         }
-        for ((namespace, schedule), (cluster, all)) in &labelled.schedules {
-            let labels = format!(
-                "namespace={},schedule={},cluster={}",
-                quoted(namespace),
-                quoted(schedule),
-                quoted(cluster)
-            );
-            all.iter()
-                .for_each(|(name, value)| put(name, &labels, *value));
-        }
-        let mut text = String::new();
-        for (name, kind, help) in METRICS {
-            // Writing to a string cannot fail.
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-            if kind == "histogram" {
-                labelled.histogram(name, &mut text);
-            }
-            for line in lines.remove(name).unwrap_or_default() {
-                let _ = writeln!(text, "{line}");
-            }
-        }
-        text
-    }
-}
-
-impl Labelled {
-    fn histogram(&self, name: &str, text: &mut String) {
-        for (count, bound) in self.buckets.iter().zip(BUCKETS) {
-            let _ = writeln!(text, "{name}_bucket{{le=\"{bound}\"}} {count}");
-        }
-        let Labelled {
-            reconciliations,
-            seconds,
-            ..
-        } = self;
-        let _ = writeln!(
-            text,
-            "{name}_bucket{{le=\"+Inf\"}} {reconciliations}\n{name}_sum {seconds}\n{name}_count {reconciliations}"
-        );
+        let text = TextEncoder::new().encode_to_string(&self.registry.gather());
+        text.expect("gathered metrics have a name and a series")
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::Waiting;
 
     #[test]
     fn every_series_is_listed_under_its_metric() {
@@ -468,7 +438,7 @@ mod tests {
             "operator_reconcile_seconds_bucket{le=\"0.05\"} 0\n",
             "operator_reconcile_seconds_bucket{le=\"0.1\"} 1\n",
             "operator_reconcile_seconds_count 1\n",
-            "operator_cluster_voters{namespace=\"prod\",cluster=\"de\\\"mo\"} 3\n",
+            "operator_cluster_voters{cluster=\"de\\\"mo\",namespace=\"prod\"} 3\n",
         ] {
             assert!(text.contains(wanted), "{wanted}\n{text}");
         }
@@ -495,7 +465,7 @@ mod tests {
             let status = serde_json::json!({ "conditions": conditions });
             metrics.cluster(&place, 3, &serde_json::from_value(status).unwrap());
             let text = metrics.text(true);
-            let series = "\noperator_cluster_objects_applied{namespace=\"prod\",cluster=\"demo\"} ";
+            let series = "\noperator_cluster_objects_applied{cluster=\"demo\",namespace=\"prod\"} ";
             let found = text.split_once(series).map(|(_, rest)| rest);
             let value: Option<i32> = found.and_then(|rest| rest.lines().next()?.parse().ok());
             assert_eq!(value, expected, "{applied:?}");

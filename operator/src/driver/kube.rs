@@ -110,8 +110,6 @@ pub struct Kube {
     /// What is impossible. None if that is not known, because the operator is paused or a request
     /// failed.
     problems: Option<Vec<Problem>>,
-    /// Whether the planner ignores the clients, because they are impossible.
-    without_clients: bool,
     /// Whether the StatefulSets, claims and pods were brought up to date. Another step of the same
     /// reconciliation is planned from the same observation, and must not write over it again.
     workloads_applied: bool,
@@ -138,7 +136,6 @@ impl Kube {
             secrets_problem: None,
             awaited: None,
             problems: None,
-            without_clients: false,
             workloads_applied: false,
             cluster,
             desired,
@@ -164,17 +161,6 @@ impl Kube {
                 step: "reach the agents".to_owned(),
                 error: problem.clone(),
             }),
-            None if self.without_clients => {
-                let desired = Desired {
-                    client_slots: Vec::new(),
-                    ..self.desired.clone()
-                };
-                let observed = Observed {
-                    clients: BTreeMap::new(),
-                    ..observed.clone()
-                };
-                plan(&desired, &observed)
-            }
             None => plan(&self.desired, observed),
         }
     }
@@ -191,20 +177,6 @@ impl Kube {
             if !known.contains(&problem) {
                 known.push(problem);
             }
-        }
-    }
-
-    /// If this step failed because clients are impossible, ignores them from now on. Returns
-    /// whether to plan again: many other steps come after those of the clients.
-    pub fn leave_out_clients(&mut self, step: &Step, result: Result<(), &Error>) -> bool {
-        let is_about_clients = matches!(step, Step::StartClients(_) | Step::StopClient { .. });
-        match result {
-            Err(Error::Impossible(problem)) if is_about_clients => {
-                self.add_problems([(**problem).clone()]);
-                self.without_clients = true;
-                true
-            }
-            _ => false,
         }
     }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::agents::AgentError;
+use crate::plan::{Refusal, RefusedObjects};
 use crate::problem::Problem;
 
 /// Number of consecutive failures to reach the API server that are not reported. With the delays
@@ -117,6 +118,20 @@ impl Error {
             return failures >= REFUSED_EVICTIONS;
         }
         !self.is_passing() && (!self.is_outage() || failures >= OUTAGE_FAILURES)
+    }
+
+    /// The error as the planner knows it, if it [is reported](Self::is_reported).
+    pub fn for_planner(&self, failures: u32) -> Option<Refusal> {
+        self.is_reported(failures).then(|| Refusal {
+            error: self.to_string(),
+            objects: match self {
+                Error::Impossible(problem) if problem.blocks.servers() => {
+                    Some(RefusedObjects::OfServers)
+                }
+                Error::Impossible(_) => Some(RefusedObjects::Others),
+                _ => None,
+            },
+        })
     }
 
     /// How long the API server asks to wait before the next request. Zero if it does not say.

@@ -1,7 +1,6 @@
-//! One look at a cluster: one observation, one step, and what they say in the status and in Events.
+//! One reconcile of a cluster: observe, plan, apply, and report in the status and in Events.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _};
@@ -13,8 +12,16 @@ use super::{Worker, requeue};
 use crate::crd::ConsulClusterStatus;
 use crate::driver::Driver as _;
 use crate::driver::kube::{Error, Kube, SecurityOutcome, events};
-use crate::observe::{ImageCheckState, Observed};
-use crate::plan::{Stall, Step, Waiting};
+use crate::observe::Observed;
+use crate::plan::{STEPS_PER_OBSERVATION_MAX, Stall, Step, Waiting, after_refusal};
+
+/// The last step of a reconcile.
+struct Attempt {
+    /// What it was planned from.
+    observed: Observed,
+    step: Step,
+    applied: Result<SecurityOutcome, Error>,
+}
 
 /// Reconciles a cluster, with a quick check if it was steady before.
 pub(super) async fn reconcile_if_changed(
@@ -33,7 +40,7 @@ pub(super) async fn reconcile_if_changed(
 
 /// Observes a cluster, plans, carries out one step and updates the status.
 ///
-/// On the heap, like the other parts of a look: as a part of its caller, this future would take most of
+/// On the heap, like the other parts of a reconcile: as a part of its caller, this future would take most of
 /// a thread's stack in a debug build.
 pub(super) fn reconcile_cluster<'a>(
     key: &'a Key,
@@ -41,59 +48,83 @@ pub(super) fn reconcile_cluster<'a>(
     worker: &'a Worker,
 ) -> BoxFuture<'a, Result<(Step, Duration), Error>> {
     async move {
-        let (namespace, name) = key;
         let since_last = worker.cache.since_last_step(key);
-        let mut driver = Kube::new(Arc::clone(&worker.shared), namespace, name).await?;
+        let mut driver = Kube::new(Arc::clone(&worker.shared), &key.0, &key.1).await?;
         let mut observed = driver.observe().await?;
-        let mut step = driver.plan(&observed);
-        tracing::debug!(namespace, cluster = name, %step, "planned");
-        if let (Some(pause), false) = (since_last, matches!(step, Step::Wait(_))) {
-            let millis = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-            worker
-                .metrics
-                .waited_millis
-                .fetch_add(millis, Ordering::Relaxed);
-        }
         let before = driver.stored_status().cloned();
         let reference = driver.cluster().object_ref(&());
         for event in events::evidence(driver.desired(), &observed) {
             worker.publish_once(key, &reference, event).await;
         }
-        let mut applied = announce(&mut driver, &observed, &step, worker, key).await;
-        if driver.leave_out_clients(&step, applied.as_ref().map(|_| ())) {
-            step = driver.plan(&observed);
-            tracing::debug!(namespace, cluster = name, %step, "planned without clients");
-            applied = announce(&mut driver, &observed, &step, worker, key).await;
+
+        let mut steps = 0;
+        let attempt = loop {
+            let step = driver.plan(&observed);
+            tracing::debug!(namespace = key.0, cluster = key.1, %step, "planned");
+            steps += 1;
+            if let (Some(pause), 1, false) = (since_last, steps, matches!(step, Step::Wait(_))) {
+                worker.metrics.waited.inc_by(pause.as_secs_f64());
+            }
+            let applied = announce(&mut driver, &observed, &step, worker, key).await;
+            let next = (applied.as_ref().err())
+                .and_then(|error| error.for_planner(worker.cache.failures(key)))
+                .and_then(|refusal| after_refusal(&observed, &step, &refusal))
+                .filter(|_| steps < STEPS_PER_OBSERVATION_MAX);
+            if let Err(Error::Impossible(problem)) = &applied {
+                match (&step, &next) {
+                    // The step that takes its place does what the spec asks for, or says why not.
+                    (Step::Resize { .. } | Step::CheckImage { .. }, Some(_)) => {
+                        tracing::info!(namespace = key.0, cluster = key.1, %problem, "cannot {step}");
+                    }
+                    _ => driver.add_problems([(**problem).clone()]),
+                }
+            }
+            match next {
+                Some(next) => observed = next,
+                None => break Attempt { observed, step, applied },
+            }
+        };
+
+        let is_settled = report(&mut driver, before, &attempt, worker, key).await?;
+        let (step, security_delay) = (attempt.step, attempt.applied?.requeue_after);
+        let has_problems = !driver.problems().is_empty();
+        let rests = is_settled && !has_problems && security_delay.is_none();
+        let steady_check = (step == Step::Steady && rests).then(|| driver.steady_check().cloned());
+        worker
+            .cache
+            .record_steady(key, versions, steady_check.flatten());
+        let same = worker.cache.planned(key, &step);
+        let mut pause = security_delay.unwrap_or_else(|| requeue::after(&step, same));
+        if has_problems {
+            pause = requeue::with_problems(pause);
         }
-        let is_check = matches!(step, Step::CheckImage { .. });
-        if let (true, Err(error), Some(check)) = (is_check, &applied, &mut observed.image_check)
-            && error.is_reported(worker.cache.failures(key))
-        {
-            // Nothing else has to wait for this image.
-            check.state = ImageCheckState::Refused(error.to_string());
-            step = driver.plan(&observed);
-            applied = announce(&mut driver, &observed, &step, worker, key).await;
-        }
-        if let (Step::Resize { server }, Err(Error::Impossible(problem))) = (&step, &applied)
-            && !problem.blocks.servers()
-        {
-            // What Kubernetes refuses for one server, it refuses for all.
-            tracing::info!(namespace, cluster = name, server, %problem, "not resized, restarts");
-            observed.forget_resizes();
-            step = driver.plan(&observed);
-            applied = announce(&mut driver, &observed, &step, worker, key).await;
-        }
-        if let Err(Error::Impossible(problem)) = &applied {
-            driver.add_problems([(**problem).clone()]);
-        }
+        Ok((step, pause))
+    }
+    .boxed()
+}
+
+/// Updates status, metrics and Events. Returns whether the status was current, and no restore runs.
+fn report<'a>(
+    driver: &'a mut Kube,
+    before: Option<ConsulClusterStatus>,
+    Attempt {
+        observed,
+        step,
+        applied,
+    }: &'a Attempt,
+    worker: &'a Worker,
+    key: &'a Key,
+) -> BoxFuture<'a, Result<bool, Error>> {
+    async move {
+        let reference = driver.cluster().object_ref(&());
         if let Some(event) = driver.rebuild_event() {
             worker.publish_once(key, &reference, event).await;
         }
         // Rejected steps are reported; all other errors are expected to pass.
-        let shown = match &applied {
+        let shown = match applied {
             Err(error) if error.is_reported(worker.cache.failures(key)) => {
                 Step::Stalled(Stall::Refused {
-                    step: match &step {
+                    step: match step {
                         Step::Wait(_)
                         | Step::Steady
                         | Step::Hibernated { .. }
@@ -105,12 +136,10 @@ pub(super) fn reconcile_cluster<'a>(
             }
             _ => step.clone(),
         };
-        let mut status = driver.status(&observed, &shown, Timestamp::now());
+        let mut status = driver.status(observed, &shown, Timestamp::now());
         let restoring = driver.reconcile_initial_restore(&mut status).await?;
         driver.add_problem_status(&mut status);
-        let mut security_delay = None;
-        if let Ok(security) = &applied {
-            security_delay = security.requeue_after;
+        if let Ok(security) = applied {
             driver.add_security_status(&mut status, security.message.clone());
         }
         worker
@@ -124,21 +153,9 @@ pub(super) fn reconcile_cluster<'a>(
         let changed = is_changed(driver.stored_status(), &status);
         if changed {
             driver.write_status(status).await?;
-            worker.metrics.status_writes.fetch_add(1, Ordering::Relaxed);
+            worker.metrics.status_writes.inc();
         }
-        applied?;
-        let has_problems = !driver.problems().is_empty();
-        let rests = !changed && !restoring && !has_problems && security_delay.is_none();
-        let steady_check = (step == Step::Steady && rests).then(|| driver.steady_check().cloned());
-        worker
-            .cache
-            .record_steady(key, versions, steady_check.flatten());
-        let same = worker.cache.planned(key, &step);
-        let mut pause = security_delay.unwrap_or_else(|| requeue::after(&step, same));
-        if has_problems {
-            pause = requeue::with_problems(pause);
-        }
-        Ok((step, pause))
+        Ok(!changed && !restoring)
     }
     .boxed()
 }
@@ -196,7 +213,7 @@ fn carry_out<'a>(
                 .apply_workloads(observed, bootstrapped, &problems)
                 .await?;
             driver.add_problems(problems.into_iter().chain(found));
-            // Also what an earlier step of this look has found.
+            // Also what an earlier step of this reconcile has found.
             let mut known = driver.problems().iter();
             if let Some(problem) = known.find(|problem| problem.blocks.holds(step)) {
                 return Err(Error::Impossible(Box::new(problem.clone())));

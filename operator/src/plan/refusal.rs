@@ -1,0 +1,48 @@
+//! What a step that cannot be carried out says about the cluster. The planner is then asked again,
+//! so that the other steps need not wait for this one.
+
+use serde::Deserialize;
+
+use super::Step;
+use crate::observe::{ImageCheckState, Observed};
+
+/// Why a step cannot be carried out until somebody changes something.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Refusal {
+    /// The error.
+    pub error: String,
+    /// What cannot be applied, if an object is the cause.
+    #[serde(default)]
+    pub objects: Option<RefusedObjects>,
+}
+
+/// The Kubernetes objects that cannot be applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RefusedObjects {
+    /// Among them are some that servers need for a start.
+    OfServers,
+    /// Servers can start without them.
+    Others,
+}
+
+/// Most steps that are planned from one observation: the first one, and one after each of the three
+/// kinds of refusal.
+pub const STEPS_PER_OBSERVATION_MAX: usize = 4;
+
+/// The observation with what follows from the refusal of `step`; `None` if no other step can take
+/// its place.
+pub fn after_refusal(observed: &Observed, step: &Step, refusal: &Refusal) -> Option<Observed> {
+    let mut next = observed.clone();
+    match (step, refusal.objects) {
+        (Step::StartClients(_) | Step::StopClient { .. }, Some(_)) => next.clients_refused = true,
+        (Step::CheckImage { .. }, _) => {
+            next.image_check.as_mut()?.state = ImageCheckState::Refused(refusal.error.clone());
+        }
+        // What Kubernetes refuses for one server, it refuses for all. They restart instead.
+        (Step::Resize { .. }, Some(RefusedObjects::Others)) => next.forget_resizes(),
+        _ => return None,
+    }
+    Some(next)
+}
