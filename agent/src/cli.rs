@@ -4,6 +4,7 @@
 //! Exit codes are Consul's: 0 for success, 1 for a failure, 2 for a negative answer (`members -status` without a match),
 //! 127 for a missing or unknown command.
 
+use agent_types::{escape, table};
 use std::ffi::OsString;
 use std::pin::{Pin, pin};
 use std::process::ExitCode;
@@ -24,7 +25,6 @@ mod config;
 mod connect;
 mod debug;
 mod document_file;
-mod escape;
 mod event;
 mod exec;
 mod flags;
@@ -48,7 +48,6 @@ mod reload;
 mod rtt;
 mod services;
 mod snapshot;
-mod table;
 #[cfg(test)]
 mod tests;
 mod tls;

@@ -1,13 +1,14 @@
 //! Typed requests and responses of the HTTP API, as far as this project uses them.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt::{self};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
 use super::{Client, Error, Response};
+use agent_types::percent::{ADDRESS, COMPONENT, PATH, encode};
 use hyper::StatusCode;
 
 /// `/v1/agent/self`, as far as it is used.
@@ -190,7 +191,7 @@ fn base64_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D
 
 /// `text` for use inside a URL path: slashes stay, everything that could mean something else is escaped.
 pub fn escape_path(text: &str) -> String {
-    escape(text, b"-._~/")
+    encode(text, PATH).into_owned()
 }
 
 /// A query string with its question mark; empty for no pairs. An absent value is a bare name.
@@ -198,26 +199,13 @@ pub fn query<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) ->
     let mut text = String::new();
     for (name, value) in pairs {
         text.push(if text.is_empty() { '?' } else { '&' });
-        text.push_str(&escape(name, b"-._~"));
+        text.push_str(&encode(name, COMPONENT));
         if let Some(value) = value {
             text.push('=');
-            text.push_str(&escape(value, b"-._~"));
+            text.push_str(&encode(value, COMPONENT));
         }
     }
     text
-}
-
-pub(super) fn escape(text: &str, kept: &[u8]) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || kept.contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            // Writing to a string cannot fail.
-            let _ = write!(escaped, "%{byte:02X}");
-        }
-    }
-    escaped
 }
 
 impl Client {
@@ -283,7 +271,7 @@ impl Client {
     /// # Errors
     /// Any [`Error`].
     pub async fn join_wan(&self, address: &str) -> Result<(), Error> {
-        let address = escape(address, b"-._~:[]");
+        let address = encode(address, ADDRESS);
         self.put_done(&format!("/v1/agent/join/{address}?wan=1"))
             .await
     }
@@ -294,7 +282,7 @@ impl Client {
     /// Any [`Error`].
     pub async fn force_leave_wan(&self, node: &str, prune: bool) -> Result<(), Error> {
         let query = if prune { "&prune" } else { "" };
-        let node = escape(node, b"-._~");
+        let node = encode(node, COMPONENT);
         self.put_done(&format!("/v1/agent/force-leave/{node}?wan=1{query}"))
             .await
     }
@@ -304,7 +292,7 @@ impl Client {
     /// # Errors
     /// Any [`Error`].
     pub async fn join(&self, address: &str) -> Result<(), Error> {
-        let path = format!("/v1/agent/join/{}", escape(address, b"-._~:[]"));
+        let path = format!("/v1/agent/join/{}", encode(address, ADDRESS));
         self.put_done(&path).await
     }
 
@@ -322,7 +310,7 @@ impl Client {
     /// Any [`Error`].
     pub async fn force_leave(&self, node: &str, prune: bool) -> Result<(), Error> {
         let query = if prune { "?prune" } else { "" };
-        let path = format!("/v1/agent/force-leave/{}{query}", escape(node, b"-._~"));
+        let path = format!("/v1/agent/force-leave/{}{query}", encode(node, COMPONENT));
         self.put_done(&path).await
     }
 

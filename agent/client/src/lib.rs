@@ -11,19 +11,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::client::conn::http1::SendRequest;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::tls::ClientTls;
-use agent_env::{BoxStream, Net, RealNet, connect_to_host};
+use agent_env::{BoxStream, Net, RealNet};
+use agent_types::percent;
 
 mod address;
 mod api;
 mod call;
+pub mod outgoing;
 mod proxy;
 mod state_comparison;
 mod stream;
@@ -40,7 +41,8 @@ pub use api::{
 };
 pub use call::with_causes;
 use call::{Call, reason};
-use proxy::Proxy;
+use outgoing::Target;
+pub use proxy::Proxy;
 pub use state_comparison::{ComparedServer, StateComparison, StateResult};
 pub use stream::Stream;
 
@@ -271,7 +273,7 @@ impl Client {
             return Cow::Borrowed(path);
         };
         let join = if path.contains('?') { '&' } else { '?' };
-        let datacenter = api::escape(datacenter, b"-._~");
+        let datacenter = percent::encode(datacenter, percent::COMPONENT);
         Cow::Owned(format!("{path}{join}dc={datacenter}"))
     }
 
@@ -476,13 +478,8 @@ impl Client {
             .await
             .map_err(|_| call.connect("i/o timeout"))?
             .map_err(|e| call.connect(&reason(&e)))?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|e| call.transport(&e))?;
-        // Ends by itself when the sender is dropped or the other side hangs up; its error is the request's, too.
-        tokio::spawn(async move { drop(connection.await) });
-        let response = sender.send_request(request).await;
-        Ok((response.map_err(|e| call.transport(&e))?, sender))
+        let sent = outgoing::send(stream, request).await;
+        sent.map_err(|e| call.transport(&e))
     }
 
     fn build(&self, call: &Call, body: Bytes) -> Result<Request<Full<Bytes>>, Error> {
@@ -513,36 +510,27 @@ impl Client {
                 return Ok(Box::new(tokio::net::UnixStream::connect(path).await?));
             }
         };
-        let is_secured = matches!(address, Address::Tls { .. });
-        let net = &*self.inner.net;
-        let stream = match &self.inner.proxy {
-            None => connect_to_host(net, host, port).await?,
-            Some(proxy) => {
-                let stream = connect_to_host(net, &proxy.host, proxy.port).await;
-                let stream = stream.map_err(|error| proxy.unreachable(&error))?;
-                match is_secured {
-                    true => proxy.tunnel(stream, host, port).await?,
-                    false => stream,
-                }
-            }
+        let name = self.inner.server_name.as_deref().unwrap_or(host);
+        let tls = match address {
+            Address::Tls { .. } => Some((self.tls_config()?, name)),
+            _ => None,
         };
-        match is_secured {
-            true => self.secure(stream, host).await,
-            false => Ok(stream),
-        }
+        let proxy = self.inner.proxy.as_ref();
+        let target = Target {
+            host,
+            port,
+            tls,
+            proxy,
+        };
+        target.connect(&*self.inner.net).await
     }
 
-    /// Makes the handshake with the agent, which must be who the address or the settings say.
-    async fn secure(&self, stream: BoxStream, host: &str) -> std::io::Result<BoxStream> {
-        let config = match self.inner.tls.get() {
-            Some(config) => config,
-            None => {
-                let config = ClientTls::default().load().map_err(std::io::Error::other)?;
-                self.inner.tls.get_or_init(|| config)
-            }
-        };
-        let name = self.inner.server_name.as_deref().unwrap_or(host);
-        tls::handshake(stream, Arc::clone(config), name).await
+    fn tls_config(&self) -> std::io::Result<Arc<ClientConfig>> {
+        if let Some(config) = self.inner.tls.get() {
+            return Ok(Arc::clone(config));
+        }
+        let config = ClientTls::default().load().map_err(std::io::Error::other)?;
+        Ok(Arc::clone(self.inner.tls.get_or_init(|| config)))
     }
 
     fn take_idle(&self) -> Option<SendRequest<Full<Bytes>>> {

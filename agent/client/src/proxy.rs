@@ -3,12 +3,12 @@
 use std::io;
 use std::net::IpAddr;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use hyper::header::HeaderValue;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::address::{Address, split_port};
 use super::call::reason;
+use super::outgoing::basic_auth;
 use agent_env::BoxStream;
 
 /// Longest head of a proxy's answer.
@@ -16,16 +16,16 @@ const HEAD_BYTES_MAX: usize = 8 << 10;
 
 /// An HTTP proxy.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Proxy {
+pub struct Proxy {
     pub(super) host: String,
     pub(super) port: u16,
     /// Value of `Proxy-Authorization`.
-    pub(super) authorization: Option<String>,
+    pub(super) authorization: Option<HeaderValue>,
 }
 
 impl Proxy {
     /// The proxy on the way to an agent; `None` for a direct connection.
-    pub(super) fn of(address: &Address, env: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
+    pub fn of(address: &Address, env: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
         let one = |name: &str| env(name).filter(|value| !value.is_empty());
         let given = |name: &str| one(name).or_else(|| one(&name.to_lowercase()));
         let (host, port, variable) = match address {
@@ -56,11 +56,7 @@ impl Proxy {
         Some(Self {
             host: host.to_owned(),
             port: port.unwrap_or(80),
-            authorization: user.map(|user| {
-                let (name, password) = user.split_once(':').unwrap_or((user, ""));
-                let both = [unescape(name), unescape(password)].join(&b':');
-                format!("Basic {}", STANDARD.encode(both))
-            }),
+            authorization: user.map(basic_auth),
         })
     }
 
@@ -81,7 +77,10 @@ impl Proxy {
         port: u16,
     ) -> io::Result<BoxStream> {
         let to = Address::host_and_port(host, port);
-        let authorization = self.authorization.as_ref();
+        let authorization = self
+            .authorization
+            .as_ref()
+            .and_then(|value| value.to_str().ok());
         let authorization = authorization.map_or_else(String::new, |text| {
             format!("Proxy-Authorization: {text}\r\n")
         });
@@ -161,26 +160,6 @@ fn contains(network: &str, bits: &str, ip: IpAddr) -> bool {
     }
 }
 
-/// Decodes `%XX`.
-fn unescape(text: &str) -> Vec<u8> {
-    let mut parts = text.split('%');
-    let mut decoded = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let code = part.get(..2).map(|hex| u8::from_str_radix(hex, 16));
-        match code {
-            Some(Ok(code)) => {
-                decoded.push(code);
-                decoded.extend_from_slice(&part.as_bytes()[2..]);
-            }
-            _ => {
-                decoded.push(b'%');
-                decoded.extend_from_slice(part.as_bytes());
-            }
-        }
-    }
-    decoded
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -203,7 +182,7 @@ mod tests {
             ("HTTP_PROXY", "http://u%40:p@plain:3128/"),
             ("https_proxy", "secure"),
         ];
-        let authorization = Some("Basic dUA6cA==".to_owned());
+        let authorization = Some(HeaderValue::from_static("Basic dUA6cA=="));
         let plain = Some(("plain:3128".to_owned(), authorization));
         assert_eq!(proxy("consul.test:8500", &both), plain);
         let secure = Some(("secure:80".to_owned(), None));

@@ -1,9 +1,8 @@
 //! SPIFFE ids, the URIs in certificates. Pure.
 
-use std::borrow::Cow;
-use std::fmt::Write as _;
-
 use uuid::Uuid;
+
+use agent_types::percent::{SEGMENT, decode, encode};
 
 /// The id of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,13 +51,13 @@ pub fn of_authority(cluster_id: Uuid) -> String {
 
 /// The id of a service.
 pub fn of_service(trust_domain: &str, datacenter: &str, service: &str) -> String {
-    let (datacenter, service) = (escape(datacenter), escape(service));
+    let (datacenter, service) = (encode(datacenter, SEGMENT), encode(service, SEGMENT));
     format!("spiffe://{trust_domain}/ns/default/dc/{datacenter}/svc/{service}")
 }
 
 /// The id of an agent.
 pub fn of_agent(trust_domain: &str, datacenter: &str, node: &str) -> String {
-    let (datacenter, node) = (escape(datacenter), escape(node));
+    let (datacenter, node) = (encode(datacenter, SEGMENT), encode(node, SEGMENT));
     format!("spiffe://{trust_domain}/agent/client/dc/{datacenter}/id/{node}")
 }
 
@@ -83,53 +82,20 @@ pub fn parse(text: &str) -> Option<Id> {
     let id = match parts[..] {
         ["ns", namespace, "dc", datacenter, "svc", service] => Id::Service(ServiceId {
             host: host.to_owned(),
-            namespace: unescape(namespace)?,
-            datacenter: unescape(datacenter)?,
-            service: unescape(service)?,
+            namespace: decode(namespace)?.into_owned(),
+            datacenter: decode(datacenter)?.into_owned(),
+            service: decode(service)?.into_owned(),
         }),
         ["agent", "client", "dc", datacenter, "id", agent] => Id::Agent(AgentId {
             host: host.to_owned(),
-            datacenter: unescape(datacenter)?,
-            agent: unescape(agent)?,
+            datacenter: decode(datacenter)?.into_owned(),
+            agent: decode(agent)?.into_owned(),
         }),
         ["agent", "server", "dc", _] | ["gateway", "mesh", "dc", _] => Id::Other,
         [] if host.split_once('.').is_some_and(|(id, _)| !id.is_empty()) => Id::Other,
         _ => return None,
     };
     Some(id)
-}
-
-/// Escapes like Go's `url.PathEscape`, which includes the slash.
-fn escape(text: &str) -> Cow<'_, str> {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"-_.~$&+,:;=@".contains(&b);
-    if text.bytes().all(plain) {
-        return text.into();
-    }
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match plain(byte) {
-            true => escaped.push(char::from(byte)),
-            // Writing to a string cannot fail.
-            false => drop(write!(escaped, "%{byte:02X}")),
-        }
-    }
-    escaped.into()
-}
-
-/// Decodes `%XX` in a part of a URL; `None` if the result is no text.
-pub(crate) fn unescape(text: &str) -> Option<String> {
-    let mut bytes = text.bytes();
-    let mut plain = Vec::with_capacity(text.len());
-    while let Some(byte) = bytes.next() {
-        plain.push(match byte {
-            b'%' => {
-                let mut digit = || char::from(bytes.next()?).to_digit(16);
-                u8::try_from(digit()? * 16 + digit()?).ok()?
-            }
-            byte => byte,
-        });
-    }
-    String::from_utf8(plain).ok()
 }
 
 #[cfg(test)]

@@ -479,7 +479,7 @@ mod tests {
         let parsed =
             parse("-config-dir b -config-file a -config-dir=c -config-format hcl").expect("valid");
         assert_eq!(parsed.paths, ["b", "a", "c"].map(PathBuf::from));
-        assert_eq!(parsed.format, Some(Format::Hcl));
+        assert_eq!(parsed.format, Some(crate::config::Format::Hcl));
     }
 
     #[test]

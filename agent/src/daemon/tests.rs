@@ -12,7 +12,7 @@ use super::reload::Reloader;
 use super::service_manager::ServiceManager;
 use super::service_manager::tests::received;
 use super::signals::{Action, Signal, decide};
-use super::{Failure, PidFile, TemporaryDataDir, load, lock_data_dir};
+use super::{Options, PidFile, TemporaryDataDir, load, lock_data_dir};
 use crate::cli::agent;
 use crate::config::{Config, Machine};
 use crate::log::Log;
@@ -32,7 +32,7 @@ fn machine(dir: &tempfile::TempDir) -> Machine {
 
 fn parsed(line: &str) -> Options {
     let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
-    crate::cli::agent::parse(&args).expect("valid flags")
+    agent::parse(&args).expect("valid flags")
 }
 
 fn config(line: &str) -> Config {
@@ -306,9 +306,9 @@ fn files_that_belong_to_the_process_go_with_it() {
 fn a_data_dir_has_one_agent_at_a_time() {
     let dir = tempfile::tempdir().unwrap();
     let first = lock_data_dir(dir.path(), "stop it").unwrap();
-    let Err(Failure::Message(text)) = lock_data_dir(dir.path(), "stop it") else {
-        panic!("locked twice")
-    };
+    let text = lock_data_dir(dir.path(), "stop it")
+        .unwrap_err()
+        .to_string();
     assert!(text.contains("is in use by another agent"), "{text}");
     drop(first);
     lock_data_dir(dir.path(), "stop it").unwrap();

@@ -9,6 +9,7 @@ use hyper::{Method, StatusCode};
 use super::Settings;
 use super::error::Error;
 use super::server::http1::{BodyError, Http1Stream, RequestHead};
+use agent_types::percent;
 use agent_types::{Secret, go_bool, name};
 
 /// How long a client may take to send a body. The largest allowed body needs 9 KB/s.
@@ -297,42 +298,19 @@ pub(super) fn parse_u64(text: &str) -> Result<u64, &'static str> {
 /// Percent-decodes; in a query string `+` stands for a space. None when an escape is broken or the result is not
 /// UTF-8.
 fn decode(text: &str, plus: bool) -> Option<Cow<'_, str>> {
-    let special = |b: &u8| *b == b'%' || (plus && *b == b'+');
-    if !text.as_bytes().iter().any(special) {
-        return Some(Cow::Borrowed(text));
+    match plus && text.contains('+') {
+        true => Some(
+            percent::decode(&text.replace('+', " "))?
+                .into_owned()
+                .into(),
+        ),
+        false => percent::decode(text),
     }
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'%' => {
-                let digit = |b: Option<u8>| char::from(b?).to_digit(16);
-                let high = digit(bytes.next())?;
-                let low = digit(bytes.next())?;
-                u8::try_from(high * 16 + low).ok()?
-            }
-            b'+' if plus => b' ',
-            byte => byte,
-        });
-    }
-    String::from_utf8(decoded).ok().map(Cow::Owned)
 }
 
 /// Percent-encodes as Go does for query strings.
 fn encode(text: &str) -> String {
-    use std::fmt::Write as _;
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b' ' => encoded.push('+'),
-            byte if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => {
-                encoded.push(char::from(byte));
-            }
-            // Writing to a string cannot fail.
-            byte => drop(write!(encoded, "%{byte:02X}")),
-        }
-    }
-    encoded
+    percent::encode(text, percent::COMPONENT).replace("%20", "+")
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Types that several crates share: HCL and JSON documents, durations, names, secrets, coordinates, versions of formats,
-//! PEM text, the snapshot file, and the keys that a reload applies. Pure.
+//! PEM text, URLs, tables, the snapshot file, and the keys that a reload applies. Pure.
 
 pub mod alarm;
 pub mod archive;
 pub mod coordinate;
 pub mod document;
 pub mod duration;
+pub mod escape;
 pub mod formats;
 pub mod go_base64;
 pub mod go_bool;
@@ -14,9 +15,11 @@ mod gossip_key;
 pub mod live_keys;
 pub mod name;
 pub mod pem;
+pub mod percent;
 pub mod readiness;
 mod reported_errors;
 mod secret;
+pub mod table;
 
 pub use gossip_key::{GossipKey, KeyError};
 pub use reported_errors::ReportedErrors;

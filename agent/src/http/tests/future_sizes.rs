@@ -91,7 +91,8 @@ async fn an_idle_connection_needs_little_memory() {
     let server = server();
     let (_client, stream) = tokio::io::duplex(1024);
     let permit = server.connection_permit(address("127.0.0.1:1")).unwrap();
-    let serving = connection::serve(server, Box::new(stream), address("127.0.0.1:1"), permit);
+    let serving =
+        server::connection::serve(server, Box::new(stream), address("127.0.0.1:1"), permit);
     let size = size_of_val(&serving);
     // The head of the last request, two waits for the end of the process, a clock for silence.
     assert!(size <= 800, "{size} bytes");

@@ -7,8 +7,9 @@ use tokio_rustls::rustls::ClientConfig;
 
 use super::{Outcome, critical, other, passing};
 use crate::service_definition::Tls;
-use agent_client::tls::{ClientTls, handshake};
-use agent_env::{BoxStream, Env, connect_to_host};
+use agent_client::outgoing::Target;
+use agent_client::tls::ClientTls;
+use agent_env::{BoxStream, Env};
 
 /// Passes if the connection is accepted.
 pub(super) async fn tcp(env: &Env, address: &str, tls: Option<&Tls>) -> Outcome {
@@ -54,11 +55,14 @@ pub(super) async fn open(
     protocols: &[&[u8]],
 ) -> io::Result<BoxStream> {
     let (host, port) = split(address)?;
-    let stream = connect_to_host(&*env.net, host, port).await?;
-    match tls {
-        None => Ok(stream),
-        Some(tls) => connect_tls(stream, host, tls, protocols).await,
-    }
+    let tls = tls.map(|tls| settings(tls, host, protocols)).transpose()?;
+    let target = Target {
+        host,
+        port,
+        tls,
+        proxy: None,
+    };
+    target.connect(&*env.net).await
 }
 
 /// Splits `HOST:PORT`; an IPv6 address is in brackets.
@@ -74,13 +78,12 @@ pub(super) fn split(address: &str) -> io::Result<(&str, u16)> {
     Ok((host, port))
 }
 
-/// Performs a TLS handshake on a connection.
-async fn connect_tls(
-    stream: BoxStream,
-    host: &str,
-    tls: &Tls,
+/// The settings of TLS, and the name that the server's certificate must have.
+fn settings<'a>(
+    tls: &'a Tls,
+    host: &'a str,
     protocols: &[&[u8]],
-) -> io::Result<BoxStream> {
+) -> io::Result<(Arc<ClientConfig>, &'a str)> {
     let name = match tls.server_name.as_str() {
         "" => host,
         name => name,
@@ -92,5 +95,5 @@ async fn connect_tls(
     let config = settings.load().map_err(io::Error::other)?;
     let mut config = ClientConfig::clone(&config);
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
-    handshake(stream, Arc::new(config), name).await
+    Ok((Arc::new(config), name))
 }

@@ -4,18 +4,17 @@ use std::io;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::client::conn::http1;
 use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use tokio::net::UnixStream;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{Outcome, connect, critical, other, read_body};
 use crate::local::output::truncate;
+use agent_client::outgoing;
 use agent_env::{BoxStream, Env};
 use agent_state::CheckStatus;
+use agent_types::percent::{COMPONENT, encode};
 
 /// Default address of the engine, if `DOCKER_HOST` is not set.
 const ENGINE: &str = "unix:///var/run/docker.sock";
@@ -62,11 +61,11 @@ impl Engine<'_> {
     /// Runs a program. Returns its exit code and output.
     async fn execute(&self, container: &str, args: &[String]) -> io::Result<(i64, String)> {
         let wanted = json!({"AttachStdin": false, "AttachStdout": true, "AttachStderr": true, "Tty": false, "Cmd": args});
-        let path = format!("/containers/{}/exec", escape_path(container));
+        let path = format!("/containers/{}/exec", encode(container, COMPONENT));
         let (status, body) = self.request(Method::POST, &path, &wanted).await?;
         let created = parse_response(&[StatusCode::CREATED, StatusCode::OK], status, &body)?;
         let id = match created.get("Id").and_then(Value::as_str) {
-            Some(id) if !id.is_empty() => escape_path(id),
+            Some(id) if !id.is_empty() => encode(id, COMPONENT),
             _ => return Err(other("the engine returned no exec id")),
         };
         // The engine answers when the program has ended.
@@ -111,17 +110,11 @@ impl Engine<'_> {
                 ));
             }
         };
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(io::Error::other)?;
-        let driver = AbortOnDropHandle::new(tokio::spawn(connection));
-        let response = sender
-            .send_request(request)
+        let (response, _) = outgoing::send(stream, request)
             .await
             .map_err(io::Error::other)?;
         let status = response.status();
         let body = read_body(response.into_body(), ANSWER_MAX).await?;
-        drop(driver);
         Ok((status, Bytes::copy_from_slice(body.start())))
     }
 }
@@ -138,20 +131,6 @@ fn parse_response(wanted: &[StatusCode], status: StatusCode, body: &[u8]) -> io:
         str::to_owned,
     );
     Err(other(format!("{status}: {why}")))
-}
-
-/// Escapes a name for use in a path.
-fn escape_path(name: &str) -> String {
-    let mut path = String::new();
-    for byte in name.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => {
-                path.push(char::from(byte));
-            }
-            byte => path.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    path
 }
 
 /// Combines the program's stdout and stderr in the order in which they were written. Each chunk has a header of eight

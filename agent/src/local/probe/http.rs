@@ -2,20 +2,15 @@
 
 use std::io;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, HOST, HeaderName, HeaderValue, LOCATION, USER_AGENT};
 use hyper::{Method, Request, Response, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{Outcome, Output, connect, critical, other};
-use crate::ca::spiffe::unescape;
 use crate::local::output::truncate;
 use crate::service_definition::Http;
+use agent_client::outgoing::{self, basic_auth};
 use agent_env::Env;
 use agent_state::CheckStatus;
 
@@ -87,16 +82,6 @@ fn host_and_port(uri: &Uri) -> (&str, Option<&str>) {
         .map_or(authority, |(_, host)| host);
     let after_address = host.rsplit_once(']').map_or(host, |(_, rest)| rest);
     (host, after_address.rsplit_once(':').map(|(_, port)| port))
-}
-
-/// The value of the header `Authorization` for user name and password in a URL.
-fn basic_auth(userinfo: &str) -> io::Result<HeaderValue> {
-    let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
-    let plain = |text: &str| unescape(text).unwrap_or_else(|| text.to_owned());
-    let encoded = STANDARD.encode(format!("{}:{}", plain(user), plain(password)));
-    let mut value = HeaderValue::try_from(format!("Basic {encoded}")).map_err(io::Error::other)?;
-    value.set_sensitive(true);
-    Ok(value)
 }
 
 /// Whether a redirect may get the credentials for the first URL: only on the same host, or one below it.
@@ -195,10 +180,6 @@ async fn send(
         .unwrap_or(if tls.is_some() { 443 } else { 80 });
     let name = uri.host().unwrap_or_default();
     let stream = connect::open(env, &format!("{name}:{port}"), tls, &[b"http/1.1"]).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(io::Error::other)?;
-    let driver = AbortOnDropHandle::new(tokio::spawn(connection));
     let mut request = Request::builder()
         .method(method)
         .uri(uri.path_and_query().map_or("/", |path| path.as_str()))
@@ -228,14 +209,10 @@ async fn send(
     if let Some(userinfo) = userinfo(uri)
         && !headers.contains_key(AUTHORIZATION)
     {
-        headers.insert(AUTHORIZATION, basic_auth(userinfo)?);
+        headers.insert(AUTHORIZATION, basic_auth(userinfo));
     }
-    let response = sender
-        .send_request(request)
+    let (response, _) = outgoing::send(stream, request)
         .await
         .map_err(io::Error::other)?;
-    // The body is read through the connection, which must live as long.
-    let (parts, body) = response.into_parts();
-    driver.detach();
-    Ok(Response::from_parts(parts, body))
+    Ok(response)
 }

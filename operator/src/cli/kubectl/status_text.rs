@@ -13,6 +13,7 @@ use crate::crd::{
 use crate::names;
 use crate::observe::Answers;
 use crate::status::alarms;
+use agent_types::table;
 
 /// Everything that the output shows.
 pub(super) struct StatusInput<'a> {
@@ -45,26 +46,6 @@ fn size(bytes: i64) -> String {
         }
     }
     format!("{bytes} B")
-}
-
-/// Formats rows as left-aligned columns.
-fn table(rows: &[Vec<String>]) -> String {
-    let columns = rows.first().map_or(0, Vec::len);
-    let width = |column: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(column));
-        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..columns).map(width).collect();
-    let mut text = String::new();
-    for row in rows {
-        let cells = row.iter().zip(&widths);
-        let line: Vec<String> = cells
-            .map(|(cell, width)| format!("{cell:width$}"))
-            .collect();
-        text.push_str(line.join("  ").trim_end());
-        text.push('\n');
-    }
-    text
 }
 
 /// Renders the whole output.
@@ -192,7 +173,7 @@ fn servers(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
             note(input, member),
         ]);
     }
-    let mut text = table(&rows);
+    let mut text = table::print(&rows);
     for foreign in &status.foreign {
         text.push_str(&format!(
             "server of another cluster, not added: {} at {}\n",

@@ -11,6 +11,7 @@ use crate::driver::local::cluster_dir::ClusterDir;
 use crate::observe::{Agent, Observed};
 use crate::plan::plan;
 use crate::status::alarms;
+use agent_types::table;
 
 /// Arguments of `operator local status`.
 #[derive(Debug, clap::Args)]
@@ -94,7 +95,11 @@ fn tables(
     let lines = consistent.flat_map(|found| found.message.lines());
     let lines = lines.filter(|line| alarms::parse_line(line).is_some());
     let alarms: String = lines.map(|line| format!("\nalarm: {line}\n")).collect();
-    format!("{}\n{}{alarms}", table(&whole), table(&agents))
+    format!(
+        "{}\n{}{alarms}",
+        table::print(&whole),
+        table::print(&agents)
+    )
 }
 
 /// The text, or `-`.
@@ -170,37 +175,4 @@ fn client_row((name, agent): (&String, &Agent)) -> Vec<String> {
 
 fn process_word(runs: bool) -> String {
     if runs { "running" } else { "stopped" }.to_owned()
-}
-
-/// Formats rows as left-aligned columns.
-fn table(rows: &[Vec<String>]) -> String {
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let width = |column: usize| {
-        rows.iter()
-            .filter_map(|row| row.get(column))
-            .map(String::len)
-            .max()
-            .unwrap_or(0)
-    };
-    let widths: Vec<_> = (0..columns).map(width).collect();
-    let line = |row: &Vec<String>| {
-        let cells = row
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("{cell:width$}"));
-        let line = cells.collect::<Vec<_>>().join("  ");
-        format!("{}\n", line.trim_end())
-    };
-    rows.iter().map(line).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn columns_are_aligned_and_lines_have_no_trailing_space() {
-        let rows = [["A", "LONG"], ["longer", "b"]].map(|row| row.map(str::to_owned).to_vec());
-        assert_eq!(table(&rows), "A       LONG\nlonger  b\n");
-    }
 }

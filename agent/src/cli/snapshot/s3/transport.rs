@@ -7,18 +7,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1;
-use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
+use hyper::{Method, StatusCode};
+use quick_xml::Reader;
+use quick_xml::escape::unescape;
+use quick_xml::events::Event;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 use url::Url;
 
 use agent_client::archive::ARCHIVE_BYTES_MAX;
-use agent_client::tls::{ClientTls, handshake};
+use agent_client::outgoing::{self, Target};
+use agent_client::tls::ClientTls;
 use agent_client::with_causes;
-use agent_env::BoxStream;
+use agent_env::{BoxStream, RealNet};
 
 /// Longest time for one request, including its body.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(600);
@@ -60,47 +61,18 @@ impl Answer {
     /// The text in the first XML element of that name, unless it is empty.
     pub(super) fn text(&self, element: &str) -> Option<String> {
         let body = String::from_utf8_lossy(&self.body);
-        let (_, rest) = body.split_once(&format!("<{element}>"))?;
-        let (text, _) = rest.split_once('<')?;
-        (!text.is_empty()).then(|| unescaped(text))
-    }
-}
-
-/// Replaces the character references in a text from XML. What is none stays as it is.
-fn unescaped(text: &str) -> String {
-    let mut parts = text.split('&');
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let found = part.split_once(';');
-        match found.and_then(|(name, rest)| Some((character(name)?, rest))) {
-            Some((character, rest)) => {
-                plain.push(character);
-                plain.push_str(rest);
+        let mut reader = Reader::from_str(&body);
+        loop {
+            match reader.read_event().ok()? {
+                Event::Start(start) if start.local_name().as_ref() == element.as_bytes() => {
+                    let raw = reader.read_text(start.name()).ok()?.decode().ok()?;
+                    // What is no character reference stays as it is.
+                    let text = unescape(&raw).unwrap_or_else(|_| raw.clone());
+                    return (!text.is_empty()).then(|| text.into_owned());
+                }
+                Event::Eof => return None,
+                _ => {}
             }
-            None => {
-                plain.push('&');
-                plain.push_str(part);
-            }
-        }
-    }
-    plain
-}
-
-/// The character that `&NAME;` stands for.
-fn character(name: &str) -> Option<char> {
-    match name {
-        "amp" => Some('&'),
-        "apos" => Some('\''),
-        "gt" => Some('>'),
-        "lt" => Some('<'),
-        "quot" => Some('"'),
-        _ => {
-            let number = name.strip_prefix('#')?;
-            let number = match number.strip_prefix('x') {
-                Some(digits) => u32::from_str_radix(digits, 16),
-                None => number.parse(),
-            };
-            char::from_u32(number.ok()?)
         }
     }
 }
@@ -168,21 +140,7 @@ async fn exchange(
     body: Bytes,
 ) -> Result<Answer, Box<dyn std::error::Error + Send + Sync>> {
     let stream = SilenceLimit::new(stream, SILENCE_MAX);
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // Drives the connection until the response is complete. The request reports the same errors.
-    tokio::spawn(async move { drop(connection.await) });
-    let authority = match (url.host_str().unwrap_or_default(), url.port()) {
-        (host, Some(port)) => format!("{host}:{port}"),
-        (host, None) => host.to_owned(),
-    };
-    let target = match url.query() {
-        Some(query) => format!("{}?{query}", url.path()),
-        None => url.path().to_owned(),
-    };
-    let mut request = Request::builder()
-        .method(method)
-        .uri(target)
-        .header(hyper::header::HOST, authority);
+    let mut request = outgoing::request_to(url).method(method);
     for (name, value) in headers {
         request = request.header(*name, value);
     }
@@ -190,7 +148,7 @@ async fn exchange(
         // hyper leaves it out for an empty body, and Amazon refuses that.
         request = request.header(hyper::header::CONTENT_LENGTH, body.len());
     }
-    let response = sender.send_request(request.body(Full::new(body))?).await?;
+    let (response, _) = outgoing::send(Box::new(stream), request.body(Full::new(body))?).await?;
     let status = response.status();
     let most = match status.is_success() {
         true => ARCHIVE_BYTES_MAX,
@@ -213,20 +171,10 @@ async fn exchange(
 }
 
 async fn connect(url: &Url) -> io::Result<BoxStream> {
-    // An IPv6 address is in brackets in the URL.
-    let host = url.host_str().unwrap_or_default();
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let port = url.port_or_known_default().unwrap_or(443);
-    let stream = TcpStream::connect((host, port)).await?;
-    stream.set_nodelay(true)?;
-    if url.scheme() != "https" {
-        return Ok(Box::new(stream));
-    }
     // SSL_CERT_FILE replaces the system's CA certificates if it is set.
-    let config = ClientTls::default()
-        .load()
-        .map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
-    handshake(Box::new(stream), config, host).await
+    Target::of_url(url, &ClientTls::default())?
+        .connect(&RealNet)
+        .await
 }
 
 /// A connection that fails when no byte moves in either direction for some time.
@@ -306,10 +254,8 @@ mod tests {
         for (xml, text) in [
             ("<Key>a+/=</Key>", Some("a+/=")),
             ("<Key>&lt;&#39;&#x41;&amp;amp;&gt;</Key>", Some("<'A&amp;>")),
-            (
-                "<Key>a & b &no; &#xffffffff;</Key>",
-                Some("a & b &no; &#xffffffff;"),
-            ),
+            ("<Key>&no; &#xffffffff;</Key>", Some("&no; &#xffffffff;")),
+            ("<!-- <Key>a</Key> --><Key id='1'>b</Key>", Some("b")),
             ("<Key></Key>", None),
             ("<Key>cut", None),
             ("<KeyId>other</KeyId>", None),

@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use super::escape;
 
 /// Formats rows as lines. Rows may have fewer cells than others.
-pub(crate) fn print(rows: &[Vec<String>]) -> String {
+pub fn print(rows: &[Vec<String>]) -> String {
     print_apart(rows, 2)
 }
 
 /// Formats rows as lines with `gap` spaces between columns.
-pub(crate) fn print_apart(rows: &[Vec<String>], gap: usize) -> String {
+pub fn print_apart(rows: &[Vec<String>], gap: usize) -> String {
     let rows: Vec<Vec<Cow<'_, str>>> = rows
         .iter()
         .map(|row| row.iter().map(|cell| escape::line(cell)).collect())
@@ -46,7 +46,7 @@ fn width(cell: &str) -> usize {
 }
 
 /// A row from string slices.
-pub(crate) fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
+pub fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
     cells.map(str::to_owned).to_vec()
 }
 

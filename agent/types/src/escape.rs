@@ -5,12 +5,12 @@
 use std::borrow::Cow;
 
 /// Escapes characters that a terminal would not show as text: `\n`, `\u{1b}`.
-pub(super) fn line(text: &str) -> Cow<'_, str> {
+pub fn line(text: &str) -> Cow<'_, str> {
     escape(text, is_control)
 }
 
 /// As [`line()`], for text that may have several lines and tabs.
-pub(super) fn lines(text: &str) -> Cow<'_, str> {
+pub fn lines(text: &str) -> Cow<'_, str> {
     escape(text, |c| is_control(c) && !matches!(c, '\n' | '\t'))
 }
 

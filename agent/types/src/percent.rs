@@ -1,0 +1,57 @@
+//! Percent-encoding of the parts of a URL, as strict as Go's.
+
+use std::borrow::Cow;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+/// Escapes all but the unreserved characters of RFC 3986.
+pub const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+/// Also keeps slashes.
+pub const PATH: &AsciiSet = &COMPONENT.remove(b'/');
+/// Also keeps the colons and brackets of an address.
+pub const ADDRESS: &AsciiSet = &COMPONENT.remove(b':').remove(b'[').remove(b']');
+/// Also keeps the delimiters that may stand in a segment of a path.
+pub const SEGMENT: &AsciiSet = &COMPONENT
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b':')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b'@');
+
+/// Escapes the characters of `set`, and all that are not ASCII.
+pub fn encode<'a>(text: &'a str, set: &'static AsciiSet) -> Cow<'a, str> {
+    utf8_percent_encode(text, set).into()
+}
+
+/// Decodes `%XX`; `None` if an escape is broken or the result is not UTF-8.
+pub fn decode(text: &str) -> Option<Cow<'_, str>> {
+    if !text.contains('%') {
+        return Some(Cow::Borrowed(text));
+    }
+    // The library keeps broken escapes as they are.
+    let is_escape = |rest: &str| matches!(rest.as_bytes(), [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit());
+    let is_valid = text.split('%').skip(1).all(is_escape);
+    is_valid.then(|| percent_decode_str(text).decode_utf8().ok())?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_round_trips_and_broken_escapes_are_refused() {
+        let text = "a b/ü%+~";
+        assert_eq!(encode(text, PATH), "a%20b/%C3%BC%25%2B~");
+        assert_eq!(decode(&encode(text, COMPONENT)).as_deref(), Some(text));
+        for broken in ["%", "%4", "%zz", "%%41", "%ff", "%ü"] {
+            assert_eq!(decode(broken), None, "{broken}");
+        }
+    }
+}

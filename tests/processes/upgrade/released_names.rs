@@ -1,0 +1,162 @@
+//! Names that a release has published stay: programs are written against them. The list is `tests/releases/names.txt`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+use tests::{binary, released_agent, source_path};
+
+const LIST: &str = "tests/releases/names.txt";
+
+/// Kinds of names that only the code lists, each with its sources. The name must be a string literal there.
+const LITERALS: [(&str, &str); 3] = [
+    ("agent-metric", "agent/src"),
+    ("operator-metric", "operator/src"),
+    ("reason", "operator/src"),
+];
+
+/// Lines of the list: a kind, and a name.
+type Names = BTreeSet<String>;
+
+/// The names of all other kinds, from the binaries in `programs` and from files that `make lint` keeps current.
+fn published(programs: &Path, read: impl Fn(&str) -> String) -> Names {
+    let mut names = Names::new();
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let plugin = folder.path().join("kubectl-consulcluster");
+    symlink(programs.join("operator"), &plugin).expect("a new link");
+    for program in [programs.join("agent"), programs.join("operator"), plugin] {
+        add_command(&mut names, &program, &[]);
+    }
+    for (key, effect) in rows(&read("docs/configuration-keys.md")) {
+        if effect.starts_with("used") || effect.starts_with("deprecated") {
+            names.insert(format!("key {key}"));
+        }
+    }
+    for (route, status) in rows(&read("docs/compatibility.md")) {
+        if route.contains(" /v1/") && status != "missing" {
+            names.insert(format!("route {route}"));
+        }
+    }
+    let yaml = |path: &str| serde_yaml::from_str::<Value>(&read(path)).expect("YAML");
+    let crds = yaml("crds/kustomization.yaml");
+    for file in crds["resources"].as_array().expect("a list") {
+        let spec = &yaml(&format!("crds/{}", file.as_str().expect("a name")))["spec"];
+        let kind = spec["names"]["kind"].as_str().expect("a name");
+        let schema = &spec["versions"][0]["schema"]["openAPIV3Schema"];
+        add_paths(&mut names, &format!("field {kind}"), schema, properties);
+    }
+    let values = yaml("charts/consulcluster-operator/values.yaml");
+    add_paths(&mut names, "value ", &values, |value| value);
+    names
+}
+
+/// The first two cells of the rows of all tables whose first cell is code.
+fn rows(page: &str) -> impl Iterator<Item = (&str, &str)> {
+    page.lines().filter_map(|line| {
+        let (name, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
+        Some((name, rest.split(" |").next()?))
+    })
+}
+
+/// Adds a command with its flags and sub-commands, from its help.
+fn add_command(names: &mut Names, program: &Path, verbs: &[&str]) {
+    let output = Command::new(program).args(verbs).arg("--help").output();
+    let help = String::from_utf8(output.expect("it runs").stdout).expect("text");
+    let file = program.file_name().and_then(|name| name.to_str());
+    let command = [&[file.expect("a name")], verbs].concat().join(" ");
+    let mut section = "";
+    for line in help.lines() {
+        let entry = line.trim_start();
+        match line.len() - entry.len() {
+            0 if entry.ends_with(':') => section = entry,
+            // Descriptions are indented further.
+            2..=6 if entry.starts_with('-') => {
+                let words = entry.split([' ', ',', '=', '[']).filter(|w| !w.is_empty());
+                let flags = words.take_while(|word| word.starts_with('-'));
+                names.extend(flags.map(|flag| format!("flag {command} {flag}")));
+            }
+            2..=6 if section == "Commands:" && !entry.starts_with("help ") => {
+                let name = entry.split("  ").next().expect("a first part");
+                if names.insert(format!("command {command} {name}")) {
+                    let verbs = [verbs, &name.split(' ').collect::<Vec<_>>()].concat();
+                    add_command(names, program, &verbs);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The fields of an object, or of the elements of a list.
+fn properties(schema: &Value) -> &Value {
+    &schema.get("items").unwrap_or(schema)["properties"]
+}
+
+/// Adds the paths of all members below `value`.
+fn add_paths(names: &mut Names, path: &str, value: &Value, members: fn(&Value) -> &Value) {
+    for (name, member) in members(value).as_object().into_iter().flatten() {
+        let path = format!("{path}.{name}");
+        add_paths(names, &path, member, members);
+        names.insert(path);
+    }
+}
+
+/// All code below a directory, without tests.
+fn code(path: &Path) -> String {
+    if path.file_stem().is_some_and(|name| name == "tests") {
+        return String::new();
+    }
+    let Ok(entries) = fs::read_dir(path) else {
+        let text = fs::read_to_string(path).unwrap_or_default();
+        let code = text.split("#[cfg(test)]\nmod tests {").next();
+        return code.expect("a first part").to_owned();
+    };
+    entries
+        .map(|entry| code(&entry.expect("an entry").path()))
+        .collect()
+}
+
+fn read_source(path: &str) -> String {
+    fs::read_to_string(source_path(path)).expect("a file of the repository")
+}
+
+#[test]
+fn no_released_name_is_gone() {
+    let agent = binary("agent");
+    let today = published(agent.parent().expect("a directory"), read_source);
+    let sources = LITERALS.map(|(kind, directory)| (kind, code(&source_path(directory))));
+    let exists = |line: &str| {
+        let (kind, name) = line.split_once(' ').expect("a kind and a name");
+        match sources.iter().find(|(literal, _)| *literal == kind) {
+            Some((_, code)) => code.contains(&format!("\"{name}\"")),
+            None => today.contains(line),
+        }
+    };
+    let list = read_source(LIST);
+    let released = list.lines().filter(|line| !line.starts_with('#'));
+    let gone: Vec<_> = released.filter(|line| !exists(line)).collect();
+    assert!(gone.is_empty(), "released names must stay: {gone:#?}");
+}
+
+#[test]
+#[ignore = "changes the source tree: for releases"]
+fn make_the_names_of_a_release_permanent() {
+    let version = std::env::var("NAMES_OF").expect("NAMES_OF has the version of a release");
+    let commits = read_source("tests/releases/commits");
+    let mut commits = commits.lines().filter_map(|line| line.split_once(' '));
+    let (_, commit) = commits.find(|(of, _)| *of == version).expect("a release");
+    let read = |path: &str| {
+        let mut show = Command::new("git");
+        let output = show.args(["show", &format!("{commit}:{path}")]).output();
+        String::from_utf8(output.expect("git runs").stdout).expect("text")
+    };
+    let agent = released_agent(&version);
+    let mut names = published(agent.parent().expect("a directory"), read);
+    // The comment at the top sorts first.
+    names.extend(read_source(LIST).lines().map(str::to_owned));
+    let text: String = names.into_iter().map(|line| line + "\n").collect();
+    fs::write(source_path(LIST), text).expect("a writable file");
+}
