@@ -1,5 +1,5 @@
 //! Snapshots on a real Kubernetes cluster: to a volume claim and back, by schedule, and as the initial state of a new
-//! cluster. `tests/saved_states.rs` tests S3-compatible storage in more detail.
+//! cluster. `tests/processes/storage/snapshot_storage.rs` tests S3-compatible storage in more detail.
 
 use std::net::UdpSocket;
 

@@ -15,7 +15,7 @@ mod options;
 mod plugin;
 mod restore_drill;
 mod rolling;
-#[path = "../s3.rs"]
+#[path = "../processes/storage/s3.rs"]
 mod s3;
 mod second_bootstrap;
 mod secure;

@@ -48,7 +48,7 @@ var notRun = map[string]string{
 
 const (
 	enterprise = "Consul Enterprise"
-	browser    = "a login in a browser, which tests/acl/login/oidc.rs simulates"
+	browser    = "a login in a browser, which tests/processes/security/acl/login/oidc.rs simulates"
 	legacy     = "tokens of Consul before 1.4, without endpoints since then"
 )
 

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tests::{Http, Process, SmallDisk, binary, eventually, in_own_network, ip, resolve_at};
 
 /// What the operator creates for a cluster of three servers.
-const OBJECTS: &str = include_str!("../operator/tests/golden/plain.yaml");
+const OBJECTS: &str = include_str!("../../../operator/tests/golden/plain.yaml");
 
 /// The name under which Kubernetes publishes the addresses of the servers, and which they join.
 const SERVICE: &str = "demo-server.prod.svc";
@@ -142,7 +142,7 @@ fn http(ip: IpAddr) -> Http {
 
 #[test]
 fn servers_with_ipv6_alone_form_a_cluster() {
-    if !in_own_network("ipv6::servers_with_ipv6_alone_form_a_cluster") {
+    if !in_own_network("api::ipv6::servers_with_ipv6_alone_form_a_cluster") {
         return;
     }
     let ips = [1, 2, 3].map(|last| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, last]));
@@ -195,7 +195,7 @@ fn servers_with_ipv6_alone_form_a_cluster() {
 /// A client of each family asks an agent that listens on 0.0.0.0, alone and next to `::1`.
 #[test]
 fn clients_of_both_families_reach_one_wildcard_address() {
-    if !in_own_network("ipv6::clients_of_both_families_reach_one_wildcard_address") {
+    if !in_own_network("api::ipv6::clients_of_both_families_reach_one_wildcard_address") {
         return;
     }
     let ips = [

@@ -196,7 +196,7 @@ fn readable_texts(transport: Transport) -> BTreeSet<(&'static str, Channel)> {
 
 #[test]
 fn encrypted_traffic_is_unreadable() {
-    if in_own_network("wire::encrypted_traffic_is_unreadable") {
+    if in_own_network("security::wire::encrypted_traffic_is_unreadable") {
         assert_eq!(readable_texts(Transport::Encrypted), BTreeSet::new());
     }
 }
@@ -204,7 +204,7 @@ fn encrypted_traffic_is_unreadable() {
 /// Shows that the test above would find readable texts: the same agents send the same data.
 #[test]
 fn plain_traffic_is_readable() {
-    if in_own_network("wire::plain_traffic_is_readable") {
+    if in_own_network("security::wire::plain_traffic_is_readable") {
         let found = readable_texts(Transport::Plain);
         for (text, channels) in [
             (SECRET, [Channel::Http, Channel::Rpc].as_slice()),

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 use tests::{Cluster, Output, binary};
 
-use crate::s3::{self, KEY, SECRET, TOKEN};
+use super::s3::{self, KEY, SECRET, TOKEN};
 
 /// A cluster of one server, and S3 storage with a bucket `keep`.
 struct Fixture {

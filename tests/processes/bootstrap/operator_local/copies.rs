@@ -5,7 +5,7 @@ use std::fs;
 use tests::{eventually, run};
 
 use super::local::{LocalCluster, path};
-use crate::clone::copy;
+use crate::bootstrap::clone::copy;
 
 #[test]
 fn a_copy_is_refused_and_its_clone_runs_beside_the_original() {

@@ -1,0 +1,17 @@
+//! What users call: HTTP, DNS and the command line, with their limits.
+
+mod bad_input;
+mod cli;
+mod connect;
+mod dns;
+mod federation;
+mod ipv6;
+mod kv;
+mod malformed_dns;
+mod mesh;
+mod observability;
+mod overload;
+mod request_limits;
+mod service_manager;
+mod services;
+mod txn;

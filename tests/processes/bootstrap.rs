@@ -1,0 +1,13 @@
+//! Forming a cluster and keeping it one: by hand, with `-bootstrap-expect`, and by `operator local`.
+
+mod autopilot;
+mod clone;
+mod copies;
+mod expect;
+mod foreign_cluster;
+mod manual;
+mod node_replacement;
+mod operator_local;
+mod second_bootstrap;
+mod split_brain;
+mod without_data;

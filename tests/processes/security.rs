@@ -1,0 +1,8 @@
+//! ACLs, TLS and gossip encryption.
+
+mod acl;
+mod auto_encrypt;
+mod documented_tests;
+mod gossip_keys;
+mod tls;
+mod wire;

@@ -1,0 +1,11 @@
+//! What is on disk: crashes, shortages, rollbacks, recovery and snapshots.
+
+mod full_disk;
+mod kill9;
+mod raft_recovery;
+mod rollback;
+mod s3;
+mod shortages;
+mod snapshot_storage;
+mod snapshots;
+mod state_check;

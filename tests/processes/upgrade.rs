@@ -1,0 +1,9 @@
+//! Releases: their files, data, names and protocols, and the move from Consul.
+
+mod data_dirs;
+mod images;
+mod migration;
+mod mixed_versions;
+mod packages;
+mod protocol_versions;
+mod released_names;
