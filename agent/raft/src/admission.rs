@@ -215,6 +215,21 @@ impl Gate {
             .collect()
     }
 
+    /// Whether the process at `address` can be the one that leads `term` in this server's history.
+    pub(super) fn may_lead(&self, id: RaftId, address: SocketAddr, term: u64) -> bool {
+        let leader = self.epochs.lock().leader_of(term);
+        let holder = self
+            .lock()
+            .holders
+            .get(&id)
+            .map(|holder| (holder.address, holder.incarnation));
+        // Servers of earlier releases name no incarnation.
+        let is_other = holder
+            .zip(leader)
+            .is_some_and(|(holder, leader)| holder != (address, leader));
+        !is_other && !self.has_diverged(id)
+    }
+
     /// Whether the holder of `id` is among [`Self::divergences`].
     pub(super) fn has_diverged(&self, id: RaftId) -> bool {
         let found = self.lock().divergences.get(&(id, false)).copied();

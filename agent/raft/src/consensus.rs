@@ -331,14 +331,21 @@ impl Consensus {
         }
     }
 
-    /// Address of the leader: from gossip if known there, else from the configuration. `None` if the last leader has
-    /// another history by now.
+    /// Address of the leader: from gossip if known there, else from the configuration. `None` unless this process has
+    /// heard from the leader there: a copy remembers the leader of its original, and must not forward to it.
     pub fn leader_address(&self) -> Option<std::net::SocketAddr> {
-        let gate = &self.network.gate;
-        let leader = self.leader().filter(|id| !gate.has_diverged(*id))?;
+        let leader = self.leader()?;
         let metrics = self.metrics.borrow_watched();
         let gossiped = self.addresses.load().get(&leader).copied();
-        gossiped.or_else(|| Some(metrics.membership_config.get_node(&leader)?.addr))
+        let address =
+            gossiped.or_else(|| Some(metrics.membership_config.get_node(&leader)?.addr))?;
+        let (term, is_own) = (metrics.current_term, leader == metrics.id);
+        drop(metrics);
+        let is_heard = || {
+            self.service.last_append().is_some()
+                && self.network.gate.may_lead(leader, address, term)
+        };
+        (is_own || is_heard()).then_some(address)
     }
 
     /// Calls `check` now and after every change of the status until it returns a value.

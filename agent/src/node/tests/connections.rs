@@ -296,3 +296,22 @@ async fn a_connection_from_before_a_cluster_was_formed_does_not_reach_its_data()
         node.shutdown().await;
     }
 }
+
+/// It may be a copy, and the address that of the original's leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_server_forwards_nothing_to_the_leader_that_it_remembers() {
+    let fixture = Fixture::new();
+    let a = fixture.start(1, r#", "bootstrap": true"#).await;
+    let b = fixture.start(2, "").await;
+    b.join(&fixture.address(1)).await.unwrap();
+    voters(&a, 2).await;
+    put(&b, "k").await.unwrap();
+    for node in [b, a] {
+        node.shutdown().await;
+    }
+    let b = fixture.start(2, "").await;
+    until("b remembers a", async || status(&b).leader.is_some()).await;
+    let consensus = &b.inner.server.as_ref().unwrap().consensus;
+    assert_eq!(consensus.leader_address(), None);
+    b.shutdown().await;
+}
