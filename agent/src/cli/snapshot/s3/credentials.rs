@@ -1,5 +1,8 @@
 //! The credentials for requests to S3. As in Amazon's SDKs, these are fixed keys, or else those of a role for a token
 //! from Kubernetes, or else what an endpoint of the container issues. The metadata of an EC2 instance is not read.
+//!
+//! Not reqsign (4.0): it sends the container's token to any URL, quotes refusals that may repeat it, and refuses
+//! credentials without an expiry. With those differences corrected, it would only save the parsing.
 
 use hyper::Method;
 use jiff::{SignedDuration, Timestamp};
