@@ -413,6 +413,13 @@ impl Node {
         answered
     }
 
+    /// Stops sending requests to a leader that is gone from `address`.
+    pub(super) fn forget_leader_at(&self, address: SocketAddr) {
+        let hint = self.inner.leader_hint.lock();
+        let mut hint = hint.expect("no code panics while it holds this lock");
+        hint.take_if(|leader| *leader == address);
+    }
+
     fn hint(&self) -> Option<SocketAddr> {
         *self
             .inner
@@ -433,6 +440,9 @@ impl Node {
                 Err(error @ Error::RateExceeded) => refused = Some(error),
                 _ => return answered,
             }
+            // That may have taken long, and servers may have moved meanwhile.
+            let alive = self.alive_servers();
+            servers.retain(|server| alive.contains(server));
         }
         Response(Err(refused.unwrap_or_else(|| self.no_server_error())))
     }

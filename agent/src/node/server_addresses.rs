@@ -1,6 +1,6 @@
 //! Follows in gossip where the servers are, and which of them have failed or are back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -20,8 +20,8 @@ struct AliveServers(BTreeMap<SocketAddr, u64>);
 struct Changes {
     /// Servers that have come back, or were started again.
     back: Vec<SocketAddr>,
-    /// Servers that were alive and have failed.
-    failed: Vec<SocketAddr>,
+    /// Addresses of servers that were alive, and have failed or moved. A copy may answer there later.
+    gone: Vec<SocketAddr>,
 }
 
 impl AliveServers {
@@ -32,22 +32,19 @@ impl AliveServers {
         let is_back =
             |(address, generation): &(&SocketAddr, &u64)| before.get(*address) != Some(*generation);
         let back = self.0.iter().filter(is_back);
-        let failed = members.iter().filter(|m| m.status == Status::Failed);
-        // Another member may have the address of one that has failed.
-        let is_new =
-            |address: &SocketAddr| before.contains_key(address) && !self.0.contains_key(address);
+        // Another member may have the address of one that has failed. One that leaves still answers.
+        let in_use = members.iter().filter(|m| m.status != Status::Failed);
+        let in_use: BTreeSet<_> = in_use.filter_map(|m| server_addr(m)).collect();
+        let gone = before.keys().filter(|address| !in_use.contains(address));
         Changes {
             back: back.map(|(address, _)| *address).collect(),
-            failed: failed
-                .filter_map(|m| server_addr(m))
-                .filter(is_new)
-                .collect(),
+            gone: gone.copied().collect(),
         }
     }
 }
 
 impl Node {
-    /// Updates Raft's address book, ends the calls to servers that have failed, and the pauses between attempts to connect
+    /// Updates Raft's address book, ends the calls to servers that are gone, and the pauses between attempts to connect
     /// to servers that are back. Logs members that this agent cannot talk to.
     pub(super) async fn follow_servers(self, addresses: AddressBook) {
         let mut news = self.inner.gossip.watch();
@@ -61,7 +58,8 @@ impl Node {
                 addresses.store(Arc::new(address_book(&members, &peers)));
             }
             let changes = alive.update(&members);
-            for address in changes.failed {
+            for address in changes.gone {
+                self.forget_leader_at(address);
                 self.inner.rpc_pool.abandon(address);
             }
             for address in changes.back {
@@ -85,7 +83,7 @@ impl Node {
             let members = wan.members();
             self.report_incompatible(&members, &reported);
             let changes = alive.update(&members);
-            for address in changes.failed {
+            for address in changes.gone {
                 self.inner.rpc_pool.abandon(address);
             }
             for address in changes.back {
@@ -154,6 +152,14 @@ mod tests {
     }
 
     #[test]
+    fn the_former_address_of_a_server_is_gone() {
+        let mut servers = AliveServers::default();
+        let old = servers.update(&[member(1, 1, Status::Alive, true)]).back;
+        let moved = servers.update(&[member(2, 2, Status::Alive, true)]);
+        assert_eq!(moved.gone, [old[0]]);
+    }
+
+    #[test]
     fn servers_fail_and_are_back_when_they_are_alive_again_or_were_started_again() {
         let mut servers = AliveServers::default();
         let a = SocketAddr::from(([127, 0, 0, 1], 8300));
@@ -162,7 +168,7 @@ mod tests {
             ..Changes::default()
         };
         let has_failed = || Changes {
-            failed: vec![a],
+            gone: vec![a],
             ..Changes::default()
         };
         let (alive, failed) = (Status::Alive, Status::Failed);

@@ -40,6 +40,8 @@ struct Connection {
     caller: OnceCell<Caller>,
     /// Whether a call on it has been answered, or has shown that the server closes it at once.
     is_judged: AtomicBool,
+    /// Whether its server is gone. Whoever accepts the connection after that is another process.
+    is_abandoned: AtomicBool,
     /// Cancelled when further calls must use another connection.
     replaced: CancellationToken,
 }
@@ -87,6 +89,10 @@ impl Pool {
             let source = io::ErrorKind::TimedOut.into();
             Err(Error::Connect { address, source })
         })?;
+        if connection.is_abandoned.load(Ordering::Relaxed) {
+            let source = io::Error::other("the server is gone from this address");
+            return Err(Error::Connect { address, source });
+        }
         let body = encode(caller.version());
         let answer = caller.call(method, body, deadline).await;
         self.judge(address, &connection, &answer);
@@ -158,10 +164,13 @@ impl Pool {
         self.reconnects.reset(address);
     }
 
-    /// Ends the calls that wait for a server, because gossip says that it has failed. Their connections may stay open: a
-    /// frozen machine closes none, and neither does a broken network.
+    /// Ends the calls that wait for a server, because gossip says that it has failed or moved. Their connections may
+    /// stay open: a frozen machine closes none, and neither does a broken network.
     pub fn abandon(&self, address: SocketAddr) {
         let current = self.lock().remove(&address);
+        if let Some(connection) = &current {
+            connection.is_abandoned.store(true, Ordering::Relaxed);
+        }
         let mut silent: Vec<Arc<Connection>> = current.into_iter().collect();
         self.retired().retain(|(retired, connection)| {
             if *retired == address {
@@ -293,6 +302,14 @@ mod tests {
             assert!(matches!(answer, Err(Error::Timeout(_))), "{answer:?}");
             assert_eq!(connections(), expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_sent_to_an_address_that_was_given_up_while_connecting() {
+        let pool = pool(ms(700));
+        let call = pool.call(ADDRESS, 0, empty, ms(30_000));
+        let (answer, ()) = tokio::join!(biased; call, async { pool.abandon(ADDRESS) });
+        assert!(answer.is_err_and(|error| error.never_sent()));
     }
 
     #[tokio::test(start_paused = true)]
