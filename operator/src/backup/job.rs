@@ -286,6 +286,17 @@ mod tests {
     }
 
     #[test]
+    fn the_pod_has_the_metadata_of_the_spec_under_the_operators_labels() {
+        let labels = format!("{{team: a, {JOB}: other}}");
+        let spec = format!("{{podMetadata: {{labels: {labels}, annotations: {{mesh: none}}}}}}");
+        let job = save(&cluster(&spec));
+        let metadata = &job["spec"]["template"]["metadata"];
+        assert_eq!(metadata["annotations"], json!({"mesh": "none"}));
+        assert_eq!(metadata["labels"]["team"], "a");
+        assert_eq!(metadata["labels"][JOB], "snapshot");
+    }
+
+    #[test]
     fn openshift_chooses_the_user_of_the_pod() {
         let context = |spec: &str| {
             let job = save(&cluster(spec));

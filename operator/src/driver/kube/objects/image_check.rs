@@ -34,6 +34,17 @@ const OWN_CONTAINER_FIELDS: [&str; 7] = [
     "resources",
 ];
 
+/// The container's first fields. Their order is part of the Job's name.
+const CONTAINER_ORDER: [&str; 7] = [
+    "name",
+    "image",
+    "imagePullPolicy",
+    "env",
+    "volumeMounts",
+    "securityContext",
+    "terminationMessagePolicy",
+];
+
 /// The Job for an image. Its name stands for the image, the configuration and everything else that
 /// the pod gets, so its result is never taken for that of another one.
 pub(crate) fn image_check(cluster: &ConsulCluster, image: &str) -> Object {
@@ -60,7 +71,7 @@ fn template(cluster: &ConsulCluster, image: &str) -> Value {
         // Part of the node name. A StatefulSet sets it for its pods.
         labels.insert("apps.kubernetes.io/pod-index".to_owned(), json!("0"));
     }
-    let mut pod = without(&server["spec"], &OWN_POD_FIELDS);
+    let mut pod = inherited(&server["spec"], &OWN_POD_FIELDS, &[]);
     pod["volumes"] = server["spec"]["volumes"].clone();
     pod["restartPolicy"] = json!("Never");
     // The image may be for the processors of some nodes only.
@@ -76,7 +87,7 @@ fn template(cluster: &ConsulCluster, image: &str) -> Value {
 }
 
 fn container(agent: &Value) -> Value {
-    let mut container = without(agent, &OWN_CONTAINER_FIELDS);
+    let mut container = inherited(agent, &OWN_CONTAINER_FIELDS, &CONTAINER_ORDER);
     let report = format!("-report={REPORT}");
     let mut args = vec![json!("validate"), json!(report)];
     // All but the command `agent`.
@@ -91,9 +102,11 @@ fn container(agent: &Value) -> Value {
     container
 }
 
-/// An object without these fields.
-fn without(object: &Value, fields: &[&str]) -> Value {
-    let mut kept = object.as_object().cloned().unwrap_or_default();
-    kept.retain(|field, _| !fields.contains(&field.as_str()));
-    Value::Object(kept)
+/// An object without the fields `own`, and with those of `order` first.
+fn inherited(object: &Value, own: &[&str], order: &[&str]) -> Value {
+    let mut fields: Vec<_> = object.as_object().into_iter().flatten().collect();
+    fields.retain(|(name, _)| !own.contains(&name.as_str()));
+    fields.sort_by_key(|(name, _)| order.iter().take_while(|first| first != name).count());
+    let fields = fields.into_iter();
+    fields.map(|(name, value)| (name, value.clone())).collect()
 }
