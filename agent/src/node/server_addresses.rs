@@ -20,7 +20,8 @@ struct AliveServers(BTreeMap<SocketAddr, u64>);
 struct Changes {
     /// Servers that have come back, or were started again.
     back: Vec<SocketAddr>,
-    /// Addresses of servers that were alive, and have failed or moved. A copy may answer there later.
+    /// Addresses of processes that were alive, and have failed, moved or restarted. After a power loss nothing closes
+    /// their connections, and a copy may answer there later.
     gone: Vec<SocketAddr>,
 }
 
@@ -35,10 +36,12 @@ impl AliveServers {
         // Another member may have the address of one that has failed. One that leaves still answers.
         let in_use = members.iter().filter(|m| m.status != Status::Failed);
         let in_use: BTreeSet<_> = in_use.filter_map(|m| server_addr(m)).collect();
-        let gone = before.keys().filter(|address| !in_use.contains(address));
+        let gone = before.iter().filter(|(address, generation)| {
+            !in_use.contains(address) || self.0.get(address).is_some_and(|now| now != *generation)
+        });
         Changes {
             back: back.map(|(address, _)| *address).collect(),
-            gone: gone.copied().collect(),
+            gone: gone.map(|(address, _)| *address).collect(),
         }
     }
 }
@@ -178,7 +181,14 @@ mod tests {
             (1, failed, has_failed()),
             (1, failed, Changes::default()),
             (1, alive, back()),
-            (2, alive, back()),
+            (
+                2,
+                alive,
+                Changes {
+                    gone: vec![a],
+                    ..back()
+                },
+            ),
             (2, alive, Changes::default()),
             (2, Status::Left, Changes::default()),
         ] {

@@ -164,7 +164,7 @@ impl Pool {
         self.reconnects.reset(address);
     }
 
-    /// Ends the calls that wait for a server, because gossip says that it has failed or moved. Their connections may
+    /// Ends the calls that wait for a server, because gossip says that its process is gone. Their connections may
     /// stay open: a frozen machine closes none, and neither does a broken network.
     pub fn abandon(&self, address: SocketAddr) {
         let current = self.lock().remove(&address);
