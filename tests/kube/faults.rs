@@ -94,26 +94,35 @@ fn first_server_loses_its_volume(phase: &str) {
 }
 
 macro_rules! fault_tests {
-    ($($test:ident: $name:literal, $phase:literal, $fault:expr;)*) => {$(
+    ($($(#[$tier:meta])* $test:ident: $name:literal, $phase:literal, $fault:expr;)*) => {$(
         #[test]
+        $(#[$tier])*
         fn $test() {
             survives_fault($name, $phase, $fault);
         }
     )*};
 }
 
+// The first tier has each fault and each phase once.
 fault_tests! {
+    #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_it_forms_the_cluster: "pod", "Bootstrapping", Fault::Pod;
     bootstrap_survives_deleting_pod_0_while_others_start: "pod", "Expanding", Fault::Pod;
+    #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_others_join: "pod", "Joining", Fault::Pod;
+    #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_replication_is_verified: "pod", "Verifying", Fault::Pod;
     bootstrap_survives_deleting_pod_0_while_it_is_replaced: "pod", "Rotating", Fault::Pod;
     bootstrap_survives_losing_volume_0_while_replication_is_verified: "volume", "Verifying", Fault::PodAndVolume;
+    #[ignore = "make test-all"]
     bootstrap_survives_losing_volume_0_while_pod_0_is_replaced: "volume", "Rotating", Fault::PodAndVolume;
     bootstrap_survives_killing_container_0_while_it_forms_the_cluster: "container", "Bootstrapping", Fault::Container;
+    #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_others_start: "container", "Expanding", Fault::Container;
     bootstrap_survives_killing_container_0_while_others_join: "container", "Joining", Fault::Container;
+    #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_replication_is_verified: "container", "Verifying", Fault::Container;
+    #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_it_is_replaced: "container", "Rotating", Fault::Container;
 }
 

@@ -11,6 +11,8 @@ use crate::process::Process;
 
 /// Time limit for a call. A call through the pod proxy includes the time that the pod takes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same for a request that is repeated anyway.
+const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Client for the API of a Kubernetes cluster. The proxy ends when this is dropped.
 pub struct Kube {
@@ -229,6 +231,17 @@ impl Kube {
     /// If it does not answer with 200.
     pub fn agent(&self, namespace: &str, pod: &str, path: &str) -> Result<Value, ApiError> {
         self.get(&Self::agent_path(namespace, pod, path))
+    }
+
+    /// As [`Self::agent`], for a pod that may be going away. The API server tries for 30 s to reach such a pod.
+    pub(super) fn poll_agent(
+        &self,
+        namespace: &str,
+        pod: &str,
+        path: &str,
+    ) -> Result<Value, ApiError> {
+        let path = Self::agent_path(namespace, pod, path);
+        parse_reply(&self.http.request_within(POLL_TIMEOUT, "GET", &path, b"")?)
     }
 
     fn send_with_type(

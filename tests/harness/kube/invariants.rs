@@ -178,10 +178,11 @@ fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
             .collect()
     };
     for name in names {
-        let Ok(own) = kube.agent(namespace, &name, "/v1/agent/self") else {
+        let Ok(own) = kube.poll_agent(namespace, &name, "/v1/agent/self") else {
             continue;
         };
-        let configuration = kube.agent(namespace, &name, "/v1/operator/raft/configuration?stale");
+        let configuration =
+            kube.poll_agent(namespace, &name, "/v1/operator/raft/configuration?stale");
         let voters = configuration.map_or(0, |configuration| {
             let servers = configuration["Servers"].as_array();
             let voters = servers.into_iter().flatten().filter(|s| s["Voter"] == true);

@@ -8,7 +8,7 @@ use super::{Kube, wait_for};
 use crate::http::Connection;
 
 /// Time limit for a write. After it the outcome is unknown.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause between two writes. The test needs a write in every phase, not a busy API server.
 const PAUSE: Duration = Duration::from_millis(30);

@@ -272,7 +272,7 @@ volumePluginDir: "$work/plugins"
 nodeStatusUpdateFrequency: 4s
 # How soon a changed Secret reaches the files of a running pod. The default is a minute, and some tests wait for several
 # changes.
-syncFrequency: 10s
+syncFrequency: 3s
 EOF
     start "$node" "kubelet-$node" "$bin/kubelet" --config "$conf/kubelet.yaml" \
         --kubeconfig "$state/conf/node-$node.kubeconfig" --hostname-override "node-$node" --node-ip "$network.$node" \
