@@ -93,6 +93,7 @@ test: test-local test-kube
 test-all: TEST_OPTIONS := --include-ignored --skip=make_the_
 test-all: KUBE_NODES := 3
 test-all: export SEEDS := 5
+test-all: export KILLS := 200
 test-all: lint docs test
 
 # The programs come first: tests of real processes start them from target/debug. Examples in documentation are no tests here,

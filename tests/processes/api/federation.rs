@@ -222,7 +222,9 @@ fn requests_are_forwarded_to_their_datacenter() {
         let key = format!("k{n}");
         agent.put(&format!("/v1/kv/{key}?dc=dc2"), "across");
         assert_eq!(there.value(&key, "consistent").as_deref(), Some("across"));
-        assert_eq!(agent.value(&key, "dc=dc2&stale").as_deref(), Some("across"));
+        // Any server there may answer, also one that is behind.
+        let stale = || agent.value(&key, "dc=dc2&stale").ok_or("no value");
+        assert_eq!(eventually("a stale read has it", stale), "across");
         assert_eq!(agent.value(&key, ""), None);
     }
     blocks_until_a_change(here, there);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tests::{Cluster, Load, Random, SERVERS, seed};
 
 /// Number of kills, unless the environment variable `KILLS` sets it.
-const DEFAULT_KILLS: u64 = 200;
+const DEFAULT_KILLS: u64 = 50;
 
 #[test]
 fn no_acknowledged_write_is_lost_to_kill_9() {
