@@ -67,7 +67,7 @@ impl Formation {
     }
 
     /// Decides and acts once; returns true if this server belongs to a cluster.
-    async fn step(&self, throttle: &mut LogThrottle<Option<Uuid>>) -> Result<bool, String> {
+    async fn step(&self, throttle: &mut LogThrottle<String>) -> Result<bool, String> {
         self.confirm_promise().await?;
         let identity = self.consensus.identity();
         let initialized = self
@@ -97,7 +97,7 @@ impl Formation {
                 Ok(initialized)
             }
             Decision::ClusterExists { cluster, seen_on } => {
-                throttle.log(Some(cluster), || self.report_existing(cluster, &seen_on));
+                throttle.log(cluster.to_string(), || self.report_existing(cluster, &seen_on));
                 self.withdraw(&members).await?;
                 Ok(false)
             }
@@ -105,7 +105,7 @@ impl Formation {
                 if !matches!(reason, Reason::Initiator(_)) || self.own_promise().is_some() {
                     self.withdraw(&members).await?;
                 }
-                throttle.log(None, || self.report_waiting(&reason));
+                throttle.log(reason.to_string(), || self.report_waiting(&reason));
                 Ok(false)
             }
             Decision::FormAlone => self.form_alone().await.map(|()| true),
