@@ -126,7 +126,8 @@ impl Servers for Node {
                     let led = server
                         .consensus
                         .wait_until(|status| status.leader.is_some().then_some(()));
-                    if server.consensus.leader().is_some() {
+                    // The same condition as `led`, or callers would loop without ever yielding.
+                    if server.consensus.status().leader.is_some() {
                         return joined.await;
                     }
                     tokio::select! {

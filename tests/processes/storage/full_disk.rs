@@ -209,6 +209,8 @@ fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
     let disk = small_disk(&cluster, "A", 24);
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_line("consul: cluster leadership acquired");
+    cluster["B"].start(&[]);
+    cluster["B"].wait_until_up();
     let value = "y".repeat(500_000);
     let stop = AtomicBool::new(false);
     let acknowledged: Vec<String> = std::thread::scope(|scope| {
@@ -239,6 +241,9 @@ fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
             .collect();
         eventually("A reports a full disk", || is_full(&cluster["A"]));
         stop.store(true, Ordering::Relaxed);
+        // News from gossip wakes tasks that find no leader, although Raft names one.
+        cluster["B"].cli(&["join", &cluster.address("A")]).success();
+        cluster.wait_for_members("A", &[("A", "alive"), ("B", "alive")]);
         assert!(cluster["A"].get("/v1/kv/?keys&stale").status < 500);
         disk.resize(160);
         writers
