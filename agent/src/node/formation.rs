@@ -97,7 +97,8 @@ impl Formation {
                 Ok(initialized)
             }
             Decision::ClusterExists { cluster, seen_on } => {
-                throttle.log(cluster.to_string(), || self.report_existing(cluster, &seen_on));
+                let report = || self.report_existing(cluster, &seen_on);
+                throttle.log(cluster.to_string(), report);
                 self.withdraw(&members).await?;
                 Ok(false)
             }
