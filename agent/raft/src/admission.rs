@@ -172,7 +172,9 @@ impl Gate {
             if term < own_term.max(epochs.last_term()) {
                 return false;
             }
-            let entries = request.entries.iter().map(|entry| entry.log_id);
+            // What holds for both ends of a term holds for the entries between them.
+            let terms = (request.entries).chunk_by(|a, b| a.log_id.leader_id == b.log_id.leader_id);
+            let entries = terms.flat_map(|of| [of[0].log_id, of[of.len() - 1].log_id]);
             let mut ids = request.prev_log_id.into_iter().chain(entries);
             checked = match epochs.leader_of(term).zip(leader) {
                 Some((known, leader)) if known != leader => Err(Fork::Leaders(term)),
@@ -231,7 +233,7 @@ impl Gate {
     }
 
     /// Whether the holder of `id` is among [`Self::divergences`].
-    pub(super) fn has_diverged(&self, id: RaftId) -> bool {
+    fn has_diverged(&self, id: RaftId) -> bool {
         let found = self.lock().divergences.get(&(id, false)).copied();
         found.is_some_and(|(_, seen)| seen.elapsed() < DIVERGENCE_RETENTION)
     }

@@ -158,11 +158,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(batch) = batches.next().await {
             let mut store = Store::clone(&self.shared.load());
             let mut answers = Vec::with_capacity(batch.len());
-            for entry in batch {
+            let last = batch.len() - 1;
+            for (position, entry) in batch.into_iter().enumerate() {
                 let threads = self.snapshots.wants_threads();
                 let entry = entry?;
                 let id = entry.0.log_id;
-                self.epochs.record_applied(applied.last, id);
+                // The epochs only keep both ends of a term.
+                if position == last || applied.last.is_none_or(|of| of.leader_id != id.leader_id) {
+                    self.epochs.record_applied(applied.last, id);
+                }
                 answers.push(apply_one(&mut store, &mut applied, entry, threads).await?);
                 if let Some(cluster) = store.take_restored_from() {
                     self.epochs.record_restore(id.index, cluster);

@@ -90,7 +90,7 @@ pub const FORMATS: [(&str, u8); 2] = [
 /// The tables of the state machine.
 ///
 /// Cloning is cheap and shares all rows. The store records what changed since the last [`Store::take_changes`], which
-/// wakes the blocking queries concerned.
+/// decides which blocking queries wake.
 #[derive(Clone, Default)]
 pub struct Store {
     tables: Tables,
