@@ -166,7 +166,7 @@ const OLD_BUGS: &[ExpectedFailure] = &[
     ExpectedFailure {
         scenario: "rolled_back_majority_cut_off",
         bug: Some("no_epochs"),
-        message: "two histories mix",
+        message: r#"raises an alarm ["diverged_history"]"#,
         seeds: 3,
     },
     ExpectedFailure {
