@@ -82,8 +82,13 @@ fn idle_connections_leave_descriptors_for_the_log_raft_and_gossip() {
     ] {
         cluster["A"].wait_for_line(&format!("refusing {refused}: the rest of the limit of 256"));
     }
+    // A refusal or a handshake frees its descriptor later, so a client that still gets one keeps it.
+    let mut admitted = Vec::new();
     eventually("a further client is told", || {
-        match cluster["A"].http().get("/v1/status/leader") {
+        let mut client = Connection::open(cluster["A"].http().address, DEADLINE).unwrap();
+        let reply = client.request("GET", "/v1/status/leader", b"");
+        admitted.push(client);
+        match reply {
             Ok(reply) if reply.status == 429 && reply.text().ends_with("open files\n") => Ok(()),
             other => Err(format!("{other:?}")),
         }
@@ -107,7 +112,7 @@ fn idle_connections_leave_descriptors_for_the_log_raft_and_gossip() {
     write_eventually(&cluster["B"], "1");
     assert_eq!(cluster["A"].count("Too many open files"), 0);
 
-    drop(idle);
+    drop((idle, admitted));
     write_eventually(&cluster["A"], "2");
 }
 
