@@ -153,6 +153,9 @@ pub struct Config {
     pub rpc_hold_timeout: Duration,
     /// Multiplier for Raft's timeouts, 1 (fastest) to 10. Key `performance.raft_multiplier`. Default 5, with `-dev` 1.
     pub raft_multiplier: u32,
+    /// Most threads for requests, up to 1024. Key `performance.request_threads`, not in Consul. Default 0: as many as the
+    /// process has cores.
+    pub request_threads: usize,
     /// Raft snapshots and log retention.
     pub raft: RaftSettings,
     /// Allows one server to continue alone after the loss of a quorum. Block `quorum_recovery`, not in Consul; the

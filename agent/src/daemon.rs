@@ -3,6 +3,7 @@
 //! [`run`] has the order of the start. A new listener is bound and served in `api.rs`.
 
 use std::io::{self, Write};
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::config::{self, Config, FlagSettings, Format, Machine};
 use crate::log::{self, Log};
 use crate::node::{self, Node, Phase};
 use crate::{data_dir, dns, http};
-use agent_env::{Env, text_file};
+use agent_env::{Env, RuntimeThread, Threads, text_file};
 
 mod api;
 mod banner;
@@ -21,7 +22,6 @@ mod files;
 mod lifecycle;
 mod owner;
 mod reload;
-mod runtime;
 mod service_manager;
 mod set_aside;
 mod shortage;
@@ -35,13 +35,15 @@ pub(crate) use files::lock_data_dir;
 use files::{PidFile, TemporaryDataDir};
 use lifecycle::{Ended, Running, run_until_exit};
 use reload::{Reloader, load};
-use runtime::RaftThread;
 use service_manager::ServiceManager;
 use signals::Signal;
 
 /// Longest time that a leave after a signal may take, in addition to `leave_drain_time`. Consul's limit is 15 s in
 /// total.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// Part of the limit of open files for each request thread. Its runtime takes four descriptors from the reserve.
+const DESCRIPTORS_PER_THREAD: u64 = 64;
 
 /// What the command line says about the configuration.
 #[derive(Debug, Clone, Default)]
@@ -124,7 +126,7 @@ pub(crate) fn run(
         tracing::warn!(target: "agent", "{warning}");
     }
     set_aside::if_ordered(&config)?;
-    let main = shortage::retry(runtime::main)?;
+    let main = shortage::retry(agent_env::main_runtime)?;
     if config.server {
         let (env, here) = (Env::real(), owner::of_pod(variable));
         main.block_on(async {
@@ -136,12 +138,33 @@ pub(crate) fn run(
         })?;
     }
     let raft = match config.server {
-        true => Some(shortage::retry(RaftThread::start)?),
+        true => Some(shortage::retry(RuntimeThread::for_raft)?),
         false => None,
+    };
+    let limit = request_threads(&config);
+    let (threads, _guard) = shortage::retry(|| Threads::start(main.handle().clone(), limit))?;
+    let env = Env {
+        threads,
+        ..Env::real()
     };
     let service_manager = ServiceManager::at(std::env::var_os(service_manager::SOCKET));
     let reloader = Reloader::new(flags, machine, log.clone(), service_manager, config);
-    main.block_on(serve(reloader, raft.as_ref().map(RaftThread::handle), log))
+    main.block_on(serve(
+        env,
+        reloader,
+        raft.as_ref().map(RuntimeThread::handle),
+        log,
+    ))
+}
+
+/// Most threads for requests: the configured number, or that of the cores which the affinity mask and the cgroup's quota
+/// allow.
+fn request_threads(config: &Config) -> NonZeroUsize {
+    let cores = || std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
+    let wanted = NonZeroUsize::new(config.request_threads).unwrap_or_else(cores);
+    let affordable = Env::real().net.descriptors().limit() / DESCRIPTORS_PER_THREAD;
+    let affordable = NonZeroUsize::new(usize::try_from(affordable).unwrap_or(usize::MAX));
+    wanted.min(affordable.unwrap_or(NonZeroUsize::MIN))
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
@@ -153,10 +176,9 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error 
     }
 }
 
-async fn serve(reloader: Reloader, raft: Option<Handle>, log: Log) -> Result<u8, Error> {
+async fn serve(env: Env, reloader: Reloader, raft: Option<Handle>, log: Log) -> Result<u8, Error> {
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
     let mut signals = signals::listen()?;
-    let env = Env::real();
     let starting = shortage::retry_async(async || start(&env, &reloader, raft.clone()).await);
     let (node, bound) = tokio::select! {
         started = starting => started?,

@@ -7,7 +7,7 @@
 use futures::future::Either;
 use std::future::Future;
 
-use crate::node::Node;
+use crate::node::{CacheControl, Node};
 use crate::rpc::{Error, ReadOptions, Reply};
 use agent_state::Query;
 use agent_types::Secret;
@@ -71,8 +71,9 @@ impl Api for Node {
         query: Query,
         options: ReadOptions,
     ) -> impl Future<Output = Result<Reply, Error>> + Send + '_ {
+        let settings = &self.config().dns;
         let node = match reader {
-            Reader::Dns if !self.config().acl.enabled => {
+            Reader::Dns if !self.config().acl.enabled && !settings.use_cache => {
                 return Either::Left(Node::read(self, query, options));
             }
             // The token may change at a reload.
@@ -80,7 +81,22 @@ impl Api for Node {
             Reader::Agent => self.as_agent(),
             Reader::Token(secret) => self.with_token(&secret.0),
         };
-        Either::Right(async move { node.read(query, options).await })
+        // As in Consul, the age limits prepared queries alone: all else is refreshed in the background.
+        let max_age = settings
+            .cache_max_age
+            .filter(|_| matches!(query, Query::PreparedQuery { .. }));
+        let cache = CacheControl {
+            max_age: max_age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX)),
+            stale_if_error: None,
+        };
+        // An entry for addresses would scan the catalog after each change.
+        let is_cached = settings.use_cache && !matches!(query, Query::AddressOwners { .. });
+        Either::Right(async move {
+            let found = node
+                .find(&query, &options, is_cached.then_some(cache))
+                .await?;
+            Ok(found.reply(&query).await)
+        })
     }
 
     fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {

@@ -27,14 +27,16 @@ mod endpoints;
 mod error;
 mod json;
 mod key_names;
+mod list;
 mod near_sort;
 mod pages;
+mod render;
 mod request;
 mod response;
-mod response_cache;
 mod result_filter;
 mod server;
 mod settings;
+mod sharing;
 mod views;
 
 #[cfg(test)]

@@ -201,7 +201,11 @@ impl Local {
     pub fn start(&self, servers: Arc<dyn Servers>) {
         self.inner.servers.send_replace(Some(servers.clone()));
         let anti_entropy = tokio::spawn(anti_entropy::run(self.clone(), servers));
-        let timers = tokio::spawn(run::run_timers(self.clone()));
+        let timers = self
+            .inner
+            .env
+            .threads
+            .spawn_timer(run::run_timers(self.clone()));
         let mut tasks = lock(&self.inner.tasks);
         tasks.extend([anti_entropy, timers].map(AbortOnDropHandle::new));
     }
@@ -221,7 +225,7 @@ impl Local {
     /// Changes the node's metadata.
     pub fn set_meta(&self, meta: BTreeMap<String, String>) {
         let own = Node {
-            meta,
+            meta: meta.into(),
             ..(*self.node()).clone()
         };
         if own != *self.node() {
@@ -428,14 +432,19 @@ impl Local {
     /// Restarts the tasks of these checks, and stops those of removed ones.
     fn restart(&self, ids: impl IntoIterator<Item = String>) {
         for id in ids {
-            let definition = self.check(&id).map(|check| check.definition);
+            // First, so that of two threads the one with the newer definition starts its task last.
             let mut runners = lock(&self.inner.runners);
+            let definition = self.check(&id).map(|check| check.definition);
             runners.remove(&id);
             if let Some(definition) = definition
                 && run::needs_task(&definition, &self.inner.settings.node.node)
                 && !self.inner.stop.is_cancelled()
             {
-                let runner = tokio::spawn(run::check(self.clone(), definition));
+                let runner = self
+                    .inner
+                    .env
+                    .threads
+                    .spawn_timer(run::check(self.clone(), definition));
                 runners.insert(id, AbortOnDropHandle::new(runner));
             }
         }

@@ -8,6 +8,7 @@ mod coordinate;
 mod datacenter_replication;
 mod disk_full;
 mod formation;
+mod found;
 mod gauges;
 mod info;
 mod join;
@@ -46,10 +47,12 @@ use uuid::Uuid;
 pub use crate::rpc::{
     Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply,
 };
+pub use found::{Found, Version};
 pub use gauges::Gauge;
 pub use leadership::Obstacle;
 pub use local::ReloadError;
 pub use observations::ClusterObservations;
+pub use route::CacheControl;
 pub use snapshot::Snapshot;
 pub use start::{StartError, start};
 pub use tokens::TokenUse;
@@ -106,6 +109,8 @@ struct Inner {
     tls: Arc<Tls>,
     /// Tokens that the agent itself uses.
     tokens: arc_swap::ArcSwap<crate::config::Tokens>,
+    /// Held while `tokens` and their file are changed.
+    changing_tokens: std::sync::Mutex<()>,
     /// Tokens that servers resolved for this client.
     token_cache: access::TokenCache,
     /// Services and checks that are registered with this agent.
@@ -115,6 +120,8 @@ struct Inner {
     request_limit: limits::request_limit::RequestLimit,
     /// Rate limits of requests that are answered, and of those that are sent to servers.
     rates: limits::rates::Rates,
+    /// Shared blocking queries and the agent cache.
+    forwarded: route::ForwardedReads,
     /// Cache of service certificates that this agent requested.
     leaves: crate::ca::LeafCache,
     /// Why an `auto_encrypt` client has no certificate yet.
@@ -185,7 +192,7 @@ impl Node {
         &self.inner.tls
     }
 
-    /// Clock, network, disk and randomness.
+    /// Clock, network, disk, threads and randomness.
     pub fn env(&self) -> &Env {
         &self.inner.env
     }
@@ -250,6 +257,7 @@ impl Node {
     /// Stops without leaving the pools: other members see this node fail.
     pub async fn shutdown(&self) {
         self.inner.local.stop().await;
+        self.inner.forwarded.cache.clear();
         // Tasks first, because one of them would report Raft's shutdown as a failure.
         self.inner
             .tasks
@@ -267,6 +275,11 @@ impl Node {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.abort_on_shutdown(tokio::spawn(task));
+    }
+
+    /// Spawns a task that has a deadline.
+    fn spawn_timer(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.abort_on_shutdown(self.inner.env.threads.spawn_timer(task));
     }
 
     /// Aborts the task when the node shuts down.

@@ -36,6 +36,9 @@ use agent_types::coordinate::Coordinate;
 /// support.
 pub(crate) const VERSION: u8 = 1;
 
+/// Size above which the response to a read is decoded on the pool.
+const SMALL_RESPONSE_BYTES_MAX: usize = 64 << 10;
+
 /// A request to a server. Append only: the variant's number is its wire form.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Request {
@@ -237,9 +240,26 @@ impl Request {
     ) -> Result<Response, transport::Error> {
         let encode = |_version: u8| self.encode();
         let answer = pool.call(address, Self::METHOD, encode, timeout);
-        Response::decode(&answer.await?).ok_or_else(|| {
+        let answer = answer.await?;
+        if answer.len() > SMALL_RESPONSE_BYTES_MAX && self.is_read_of_many() {
+            agent_env::move_to_pool().await;
+        }
+        Response::decode(&answer).ok_or_else(|| {
             transport::Error::Protocol(format!("{address} sent an answer that does not decode"))
         })
+    }
+
+    /// Whether this is a read whose answer grows with the state.
+    pub fn is_read_of_many(&self) -> bool {
+        match self {
+            Request::Read(query, _) => {
+                query.is_of_many() || matches!(query, Query::Txn(_) | Query::AddressOwners { .. })
+            }
+            Request::WithToken { request, .. } | Request::InDatacenter { request, .. } => {
+                request.is_read_of_many()
+            }
+            _ => false,
+        }
     }
 
     /// Encodes the wire form.

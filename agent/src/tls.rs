@@ -266,6 +266,11 @@ impl Tls {
         }
     }
 
+    /// Whether connections to the server port may use TLS.
+    pub fn accepts_rpc(&self) -> bool {
+        self.active.load().rpc_in.is_some()
+    }
+
     /// Accepts a connection to the server port, with or without TLS as configured. The caller sets the time limit.
     ///
     /// # Errors

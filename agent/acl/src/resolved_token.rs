@@ -81,6 +81,13 @@ pub struct ResolvedToken {
 }
 
 impl ResolvedToken {
+    /// Whether another token may read and write the same.
+    pub fn has_permissions_of(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+            || (self.authorizer == other.authorizer
+                && self.key_list_policy == other.key_list_policy)
+    }
+
     /// Parses the rules and builds the authorizer.
     ///
     /// # Errors

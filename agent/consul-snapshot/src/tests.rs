@@ -96,7 +96,7 @@ fn the_catalog_is_converted() {
     assert_eq!(info.node.datacenter, "dc1");
     let db = service(info, "db1");
     assert_eq!((db.service.as_str(), db.port), ("db", 5432));
-    assert_eq!(db.tags, ["primary", "v1"]);
+    assert_eq!(*db.tags, ["primary", "v1"]);
     assert_eq!((db.weights.passing, db.weights.warning), (10, 2));
     assert_eq!(db.tagged_addresses["wan"].port, 15432);
     assert!(db.enable_tag_override);

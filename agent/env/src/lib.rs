@@ -1,10 +1,11 @@
-//! The environment of a node: clock, network, disk and randomness.
+//! The environment of a node: clock, network, disk, threads and randomness.
 //!
 //! All code reaches these only through the traits here, so that it also runs in simulation. Monotonic time and timers
 //! come from `tokio::time`, which a simulation can pause and advance.
 
 use std::sync::Arc;
 
+mod accepted;
 mod backoff;
 mod clock;
 mod descriptors;
@@ -16,6 +17,7 @@ mod retrying_listener;
 mod shortage;
 mod sockets;
 pub mod text_file;
+mod threads;
 mod unfinished_file;
 
 pub use backoff::{Backoff, with_jitter};
@@ -28,6 +30,10 @@ pub use random::{OsRandom, Random, SeededRandom, bounded};
 pub use retrying_listener::RetryingListener;
 pub use shortage::Shortage;
 pub use sockets::listen_tcp;
+pub use threads::{
+    Pooled, RuntimeThread, Threads, ThreadsGuard, is_timers_thread, leave_pool, main_runtime,
+    move_to_pool,
+};
 pub use unfinished_file::UnfinishedFile;
 
 /// The environment that a node is started with. Cloning is cheap.
@@ -41,16 +47,20 @@ pub struct Env {
     pub disk: Arc<dyn Disk>,
     /// Random numbers: ids, jitter, gossip targets.
     pub random: Arc<dyn Random>,
+    /// Where tasks run.
+    pub threads: Threads,
 }
 
 impl Env {
-    /// The real machine: system clock, kernel sockets, real files, operating-system randomness.
+    /// The real machine: system clock, kernel sockets, real files, operating-system randomness. Tasks run on the
+    /// caller's runtime, until [`Threads::start`] provides threads.
     pub fn real() -> Self {
         Self {
             clock: Arc::new(SystemClock),
             net: Arc::new(RealNet),
             disk: Arc::new(RealDisk),
             random: Arc::new(OsRandom),
+            threads: Threads::default(),
         }
     }
 }

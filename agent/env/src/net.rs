@@ -8,6 +8,7 @@ use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::accepted::Accepted;
 use super::sockets::{KernelDatagrams, listen_tcp, unmapped};
 use super::{Descriptors, RetryingListener};
 
@@ -151,7 +152,7 @@ impl Listener for TcpListener {
         async move {
             let (stream, from) = TcpListener::accept(self).await?;
             set_options(&stream)?;
-            Ok((Box::new(stream) as BoxStream, unmapped(from)))
+            Ok((Box::new(Accepted::new(stream)) as BoxStream, unmapped(from)))
         }
         .boxed()
     }

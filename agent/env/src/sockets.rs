@@ -14,8 +14,9 @@ use tokio::net::{TcpListener, UdpSocket};
 
 use super::Datagrams;
 
-/// Most connections that wait to be accepted, as in the standard library.
-const BACKLOG: i32 = 128;
+/// Most connections that wait to be accepted, as in Go on a default Linux. With the 128 of the standard library, watchers
+/// that connect at once would wait a second for each further 128.
+const BACKLOG: i32 = 4096;
 
 /// Listens on `address`. 0.0.0.0 includes the addresses of IPv6, if the machine has it.
 ///
@@ -24,7 +25,11 @@ const BACKLOG: i32 = 128;
 pub async fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     match for_both_families(address, SocketType::STREAM) {
         Some(socket) => TcpListener::from_std(socket.into()),
-        None => TcpListener::bind(address).await,
+        None => {
+            let listener = TcpListener::bind(address).await?;
+            listen(&listener, BACKLOG)?;
+            Ok(listener)
+        }
     }
 }
 

@@ -354,7 +354,8 @@ impl Driver {
                 let _ = reply.send(self.request(kind, to));
             }
             Command::Joined { answer, reply } => {
-                let _ = reply.send(self.joined(answer));
+                let joined = self.joined(answer);
+                self.reply_when_visible(reply, joined);
             }
             Command::Answer {
                 kind,
@@ -365,21 +366,18 @@ impl Driver {
             }
             Command::SetTags { tags, reply } => {
                 self.set_tags(tags);
-                // The reply is sent once the new tags are visible.
-                self.refresh();
-                let _ = reply.send(());
+                self.reply_when_visible(reply, ());
             }
             Command::AnnounceLeaving { reply } => self.announce_leaving(reply),
             Command::Leave { reply } => self.leave(reply),
             Command::Depart { reply } => self.depart(reply),
             Command::ForceLeave { name, prune, reply } => {
                 let found = self.force_leave(&name, prune);
-                self.refresh();
-                let _ = reply.send(found);
+                self.reply_when_visible(reply, found);
             }
             Command::Fire { event, reply } => {
                 self.fire_event(event);
-                let _ = reply.send(());
+                self.reply_when_visible(reply, ());
             }
             Command::KnownMembers { reply } => {
                 let members = self.known_members.clone().into_iter().collect();
@@ -400,6 +398,12 @@ impl Driver {
             // Handled by the main loop.
             Command::Shutdown { .. } => {}
         }
+    }
+
+    /// Publishes what a command has changed, then replies: its sender runs on another thread, and may look at once.
+    fn reply_when_visible<T>(&mut self, reply: oneshot::Sender<T>, result: T) {
+        self.refresh();
+        let _ = reply.send(result);
     }
 
     fn receive(&mut self, datagram: &[u8], from: SocketAddr) {

@@ -131,6 +131,8 @@ pub struct Consensus {
     lease: Arc<Lease>,
     contacts: Arc<Contacts>,
     proposals: Arc<ProposalBatcher>,
+    /// For the leader's own tasks. A batch runs on the thread of its first proposal, which must not be one of requests.
+    timer_proposals: Arc<ProposalBatcher>,
     confirmations: Arc<ReadIndexBatcher>,
     /// openraft's metrics, for reads of the state that need no message to its thread.
     metrics: WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>,
@@ -244,6 +246,7 @@ impl Consensus {
             metrics: raft.metrics(),
             reader,
             proposals: ProposalBatcher::new(raft.clone()),
+            timer_proposals: ProposalBatcher::new(raft.clone()),
             confirmations: ReadIndexBatcher::new(raft.clone(), contacts.clone(), direct),
             contacts,
             raft,
@@ -449,7 +452,11 @@ impl Consensus {
     /// Not cancel safe: a dropped call may still be committed.
     pub async fn propose(&self, command: Bytes) -> Result<Outcome, Error> {
         self.check_disk_space()?;
-        self.proposals.propose(command).await
+        let batcher = match agent_env::is_timers_thread() {
+            true => &self.timer_proposals,
+            false => &self.proposals,
+        };
+        batcher.propose(command).await
     }
 
     /// Ensures that this server is the leader and that its state machine holds every write that was acknowledged before

@@ -137,6 +137,9 @@ impl SharedStore {
         loop {
             // Registers before it checks the index, or a publication in between would be lost.
             let notified = waiter.wait_list.notified();
+            if self.store.load().has_slow_index(query) {
+                agent_env::move_to_pool().await;
+            }
             if self.store.load().changed_index(query) > beyond {
                 return;
             }

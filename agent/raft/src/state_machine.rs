@@ -92,6 +92,7 @@ async fn apply_one(
     applied: &mut Applied,
     (entry, responder): EntryResponder<TypeConfig>,
     threads: bool,
+    was_slow: &mut bool,
 ) -> io::Result<(Option<ApplyResponder<TypeConfig>>, Outcome)> {
     applied.last = Some(entry.log_id);
     let outcome = match entry.payload {
@@ -113,7 +114,8 @@ async fn apply_one(
                     format!("log entry {}: {error}", entry.log_id.index),
                 )
             })?;
-            if stamped.command.is_slow() {
+            if store.is_slow(&stamped.command) {
+                *was_slow = true;
                 apply_blocking(store, entry.log_id.index, stamped, threads).await?
             } else {
                 store.apply(entry.log_id.index, &stamped)
@@ -123,7 +125,7 @@ async fn apply_one(
     Ok((responder, outcome))
 }
 
-/// Applies a command that takes seconds, off the thread that answers heartbeats. The old state is freed there too.
+/// Applies a command that may take seconds, off the thread that answers heartbeats.
 async fn apply_blocking(
     store: &mut Store,
     index: u64,
@@ -156,18 +158,21 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut batches = entries.ready_chunks(BATCH);
         let mut applied = self.applied();
         while let Some(batch) = batches.next().await {
-            let mut store = Store::clone(&self.shared.load());
+            let (before, mut was_slow) = (self.shared.load(), false);
+            let mut store = Store::clone(&before);
+            let threads = self.snapshots.wants_threads();
             let mut answers = Vec::with_capacity(batch.len());
             let last = batch.len() - 1;
             for (position, entry) in batch.into_iter().enumerate() {
-                let threads = self.snapshots.wants_threads();
                 let entry = entry?;
                 let id = entry.0.log_id;
                 // The epochs only keep both ends of a term.
                 if position == last || applied.last.is_none_or(|of| of.leader_id != id.leader_id) {
                     self.epochs.record_applied(applied.last, id);
                 }
-                answers.push(apply_one(&mut store, &mut applied, entry, threads).await?);
+                answers.push(
+                    apply_one(&mut store, &mut applied, entry, threads, &mut was_slow).await?,
+                );
                 if let Some(cluster) = store.take_restored_from() {
                     self.epochs.record_restore(id.index, cluster);
                 }
@@ -182,6 +187,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 if let Some(responder) = responder {
                     responder.send(outcome);
                 }
+            }
+            if was_slow {
+                // Freeing what the command has removed takes about as long as the command.
+                run_blocking(threads, move || drop(before)).await?;
             }
         }
         Ok(())

@@ -238,6 +238,13 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         leave_drain_time,
         rpc_hold_timeout,
         raft_multiplier,
+        request_threads: within(
+            "performance.request_threads",
+            layer.performance.request_threads,
+            0,
+            0,
+            1024,
+        )?,
         raft: check_raft(&layer)?,
         quorum_recovery: check_quorum_recovery(&layer)?,
         raft_set_aside: check_raft_set_aside(&layer)?,

@@ -27,6 +27,10 @@ pub struct Dns {
     pub allow_stale: bool,
     /// With `allow_stale`: ask the leader if the last contact with it is longer ago. Default 87600h.
     pub max_stale: Duration,
+    /// Whether reads that another agent answers use the agent cache. Default false.
+    pub use_cache: bool,
+    /// With `use_cache`: the age at which the result of a prepared query is no longer used. Default 0s: none.
+    pub cache_max_age: Option<Duration>,
     /// TTL of answers about nodes. Default 0s.
     pub node_ttl: Duration,
     /// TTL of answers about services, by name; a name may end in `*`. The longest match counts. Default none: 0s.
@@ -64,6 +68,7 @@ pub(super) fn check(layer: &Layer, port: Option<u16>) -> Result<Dns, Error> {
     let DnsLayer {
         a_record_limit,
         allow_stale,
+        cache_max_age,
         disable_compression,
         enable_additional_node_meta_txt,
         enable_truncate,
@@ -75,6 +80,7 @@ pub(super) fn check(layer: &Layer, port: Option<u16>) -> Result<Dns, Error> {
         service_ttl,
         soa,
         udp_answer_limit,
+        use_cache,
     } = &layer.dns_config;
     let count = |key, value: &Option<Number>, default, min| {
         within(key, *value, default, min, i64::from(u16::MAX))
@@ -111,6 +117,8 @@ pub(super) fn check(layer: &Layer, port: Option<u16>) -> Result<Dns, Error> {
         max_stale: max_stale
             .as_ref()
             .map_or(Duration::from_secs(87_600 * 3600), ttl),
+        use_cache: use_cache.unwrap_or(false),
+        cache_max_age: cache_max_age.as_ref().map(ttl).filter(|age| !age.is_zero()),
         node_ttl: node_ttl.as_ref().map_or(Duration::ZERO, ttl),
         service_ttl: service_ttl
             .iter()
@@ -219,8 +227,7 @@ mod tests {
         assert_eq!(dns.service_ttl["web"], Duration::from_secs(5));
         assert!(dns.recursors_in_random_order && dns.only_passing && !dns.allow_stale);
         assert_eq!((dns.soa.expire, dns.soa.min_ttl), (3, 4));
-        assert_eq!(warnings.len(), 1, "{warnings:?}");
-        assert!(warnings[0].contains("dns_config.use_cache"));
+        assert!(dns.use_cache && warnings.is_empty(), "{warnings:?}");
     }
 
     #[test]

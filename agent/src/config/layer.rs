@@ -215,6 +215,7 @@ layers! {
     DnsLayer {
         a_record_limit: Option<Number>,
         allow_stale: Option<bool>,
+        cache_max_age: Option<GoDuration>,
         disable_compression: Option<bool>,
         enable_additional_node_meta_txt: Option<bool>,
         enable_truncate: Option<bool>,
@@ -226,6 +227,7 @@ layers! {
         service_ttl: BTreeMap<String, GoDuration>,
         soa: SoaLayer,
         udp_answer_limit: Option<Number>,
+        use_cache: Option<bool>,
     }
     TelemetryLayer {
         disable_hostname: Option<bool>,
@@ -285,6 +287,7 @@ layers! {
     PerformanceLayer {
         leave_drain_time: Option<GoDuration>,
         raft_multiplier: Option<Number>,
+        request_threads: Option<Number>,
         rpc_hold_timeout: Option<GoDuration>,
     }
     PortsLayer {

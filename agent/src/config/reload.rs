@@ -78,6 +78,7 @@ impl Config {
                 leave_drain_time: "performance.leave_drain_time",
                 rpc_hold_timeout: "performance.rpc_hold_timeout",
                 raft_multiplier: "performance.raft_multiplier",
+                request_threads: "performance.request_threads",
                 auto_encrypt: "auto_encrypt",
                 autopilot: "autopilot",
                 connect: "connect",

@@ -99,7 +99,7 @@ impl Bound {
             shutdown: shutdown.clone(),
         });
         let secured = self.https.into_iter().map(|listener| {
-            let https = Https::new(listener, Arc::clone(node.tls()));
+            let https = Https::new(listener, Arc::clone(node.tls()), node.env().threads.clone());
             Box::new(https) as Box<dyn Listener>
         });
         let listeners = self.http.into_iter().chain(secured).chain([own_listener]);

@@ -1,6 +1,6 @@
 //! Reloads the configuration of a running agent.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use arc_swap::ArcSwap;
 
@@ -23,6 +23,8 @@ struct Inner {
     log: Log,
     service_manager: ServiceManager,
     current: ArcSwap<Config>,
+    /// Held during a reload: signals and requests arrive on several threads.
+    reloading: Mutex<()>,
     /// The node that applies the settings, once it is started.
     node: OnceLock<Node>,
     /// The watches of the configuration, once the API is served.
@@ -66,6 +68,7 @@ impl Reloader {
                 log,
                 service_manager,
                 current: ArcSwap::from_pointee(config),
+                reloading: Mutex::default(),
                 node: OnceLock::new(),
                 watches: OnceLock::new(),
             }),
@@ -100,6 +103,11 @@ impl Reloader {
     /// # Errors
     /// The new configuration is invalid. The agent keeps the old one.
     pub(super) fn reload(&self) -> Result<(), String> {
+        let _one = self
+            .inner
+            .reloading
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         self.service_manager().reloading();
         let result = self.load_and_apply();
         // Also after an error: the agent goes on with the old configuration.
@@ -114,6 +122,7 @@ impl Reloader {
             log,
             service_manager: _,
             current,
+            reloading: _,
             node,
             watches,
         } = &*self.inner;

@@ -11,7 +11,7 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 
 use super::name::hex_address;
 use crate::config::Dns;
-use agent_state::{CheckStatus, Node, Query, Service, ServiceHealth};
+use agent_state::{CheckStatus, Node, Query, Service, ServiceHealth, SmallMap};
 
 /// Maximum length of a string in a TXT record.
 const TXT_STRING_MAX: usize = 255;
@@ -322,7 +322,7 @@ fn address_records(name: &Name, address: &str, ttl: u32, kind: RecordType) -> Ve
     vec![Record::from_rdata(name.clone(), ttl, data)]
 }
 
-fn meta_records(name: &Name, meta: &BTreeMap<String, String>, ttl: u32) -> Vec<Record> {
+fn meta_records(name: &Name, meta: &SmallMap, ttl: u32) -> Vec<Record> {
     let record = |(key, value): (&String, &String)| {
         let text = if key.to_lowercase().starts_with("rfc1035-") {
             value.clone()
@@ -379,7 +379,7 @@ mod tests {
             ("long".to_owned(), "y".repeat(300)),
         ];
         let name = Name::root();
-        let records = meta_records(&name, &BTreeMap::from(meta), 0);
+        let records = meta_records(&name, &meta.into(), 0);
         let texts: Vec<_> = records.iter().map(|r| r.data.to_string()).collect();
         assert_eq!((texts[0].as_str(), texts[2].as_str()), ("v=1", "rack=r1"));
         let RData::TXT(long) = &records[1].data else {

@@ -37,6 +37,9 @@ const CONNECTIONS_MAX: usize = 1024;
 /// Time limit for the next query on a connection, and for sending a response.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// UDP queries between two measurements of the load.
+const QUERIES_PER_MEASUREMENT: u32 = 32;
+
 /// Pause after a failed receive or accept, which prevents a busy loop.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -179,7 +182,7 @@ impl<A: Api> Server<A> {
     pub async fn run(self: Arc<Self>, bound: Bound) {
         let tasks = TaskTracker::new();
         for socket in bound.sockets {
-            tasks.spawn(self.clone().datagrams(socket));
+            tasks.spawn(self.clone().datagrams(socket, 0, Arc::default()));
         }
         for listener in bound.listeners {
             tasks.spawn(self.clone().connections(listener));
@@ -188,10 +191,31 @@ impl<A: Api> Server<A> {
         tasks.wait().await;
     }
 
-    async fn datagrams(self: Arc<Self>, socket: Arc<dyn Datagrams>) {
+    /// Serves a socket on the request thread with this index, as long as that is in use. Each loop starts the one on
+    /// the next thread, and holds `_running` for the loop before it.
+    async fn datagrams(
+        self: Arc<Self>,
+        socket: Arc<dyn Datagrams>,
+        thread: usize,
+        _running: Arc<()>,
+    ) {
+        let threads = &self.lookup.env.threads;
         let mut buffer = vec![0; usize::from(DATAGRAM_MAX)];
         let mut ready = Vec::new();
-        while !self.shutdown.is_cancelled() {
+        let next_loop = Arc::new(());
+        for count in (0..QUERIES_PER_MEASUREMENT).cycle() {
+            if self.shutdown.is_cancelled() {
+                return;
+            }
+            if count == 0 {
+                let in_use = threads.in_use();
+                if in_use <= thread {
+                    return;
+                }
+                if in_use > thread + 1 && Arc::strong_count(&next_loop) == 1 {
+                    self.spawn_datagrams(socket.clone(), thread + 1, next_loop.clone());
+                }
+            }
             // Yield to other tasks on this thread, even if there is always another query.
             tokio::task::coop::consume_budget().await;
             let received = match socket.try_recv_from(&mut buffer) {
@@ -219,8 +243,8 @@ impl<A: Api> Server<A> {
             }
             let server = self.clone();
             let question = buffer[..len].to_vec();
-            let mut answered =
-                async move { server.respond(&question, Transport::Udp, from.ip()).await }.boxed();
+            let mut answered = threads
+                .pooled(async move { server.respond(&question, Transport::Udp, from.ip()).await });
             // Nearly every answer is available immediately, and needs no separate task.
             match (&mut answered).now_or_never() {
                 Some(Some(answer)) => send(&*socket, &answer, from).await,
@@ -246,6 +270,17 @@ impl<A: Api> Server<A> {
         }
     }
 
+    fn spawn_datagrams(
+        self: &Arc<Self>,
+        socket: Arc<dyn Datagrams>,
+        thread: usize,
+        running: Arc<()>,
+    ) {
+        if let Some(runtime) = self.lookup.env.threads.request_thread(thread) {
+            runtime.spawn(self.clone().datagrams(socket, thread, running));
+        }
+    }
+
     async fn connections(self: Arc<Self>, mut listener: Box<dyn Listener>) {
         loop {
             let accepted = tokio::select! {
@@ -259,7 +294,7 @@ impl<A: Api> Server<A> {
                         continue;
                     };
                     let server = self.clone();
-                    tokio::spawn(async move {
+                    self.lookup.env.threads.spawn_connection(async move {
                         let _permit = permit;
                         let shutdown = server.shutdown.clone();
                         tokio::select! {
@@ -293,6 +328,7 @@ impl<A: Api> Server<A> {
             let len = u16::try_from(answer.len()).map_err(io::Error::other)?;
             let framed = [&len.to_be_bytes()[..], &answer].concat();
             tokio::time::timeout(IDLE_TIME_MAX, stream.write_all(&framed)).await??;
+            agent_env::leave_pool().await;
         }
     }
 

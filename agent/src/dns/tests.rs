@@ -280,7 +280,7 @@ fn lines(records: &[hickory_proto::rr::Record]) -> Vec<String> {
 async fn node_is_found_with_its_metadata() {
     let dns = TestServer::new("dns_config { node_ttl = \"10s\" }");
     let mut row = node("N1", "10.0.0.1");
-    row.meta = BTreeMap::from([("rack".to_owned(), "r1".to_owned())]);
+    row.meta = BTreeMap::from([("rack".to_owned(), "r1".to_owned())]).into();
     dns.register(row, vec![], vec![]);
     let got = dns.ask("n1.node.consul.", RecordType::A).await;
     assert_eq!(code(&got), ResponseCode::NoError);

@@ -12,8 +12,8 @@ use crate::events::Events;
 use crate::leader::autopilot::ClusterHealth;
 use crate::local::Local;
 use crate::node::{
-    ClusterObservations, Datacenter, Error as NodeError, Gauge, Node, PeerRef, PoolKeys,
-    RaftServer, ReadOptions, Reply, Snapshot, TokenUse,
+    CacheControl, ClusterObservations, Datacenter, Error as NodeError, Found, Gauge, Node, PeerRef,
+    PoolKeys, RaftServer, ReadOptions, Reply, Snapshot, TokenUse,
 };
 use crate::rpc::StateReport;
 use agent_acl::SharedResolvedToken;
@@ -41,6 +41,13 @@ macro_rules! api_of_node {
                 #[doc = concat!("See [`Node::", stringify!($answers), "`].")]
                 fn $answers(&self $(, $given: $type)*) -> $now;
             )*
+            /// See [`Node::find`].
+            fn find<'a>(
+                &'a self,
+                query: &'a Query,
+                options: &'a ReadOptions,
+                cache: Option<CacheControl>,
+            ) -> impl Future<Output = Result<Found, NodeError>> + Send + 'a;
             /// [`Node::gauges`] for a stream that outlives the request.
             fn later_gauges(&self) -> GaugeSource;
         }
@@ -56,6 +63,14 @@ macro_rules! api_of_node {
                     Node::$answers(self $(, $given)*)
                 }
             )*
+            fn find<'a>(
+                &'a self,
+                query: &'a Query,
+                options: &'a ReadOptions,
+                cache: Option<CacheControl>,
+            ) -> impl Future<Output = Result<Found, NodeError>> + Send + 'a {
+                Node::find(self, query, options, cache)
+            }
             fn later_gauges(&self) -> GaugeSource {
                 let node = self.clone();
                 Box::new(move || node.gauges())

@@ -11,12 +11,11 @@ use serde::Serialize;
 use super::error::Error;
 use super::request::Params;
 use super::response::{Response, Value};
-use super::server::ResponseFuture;
 use super::{Api, Server, Settings};
-use crate::node::{self, Consistency, ReadOptions, Reply};
+use crate::node::{self, CacheControl, Consistency, Found, ReadOptions, Reply};
 use crate::translate;
 use agent_env::Random;
-use agent_state::{ANONYMOUS_SECRET, Answer, Query};
+use agent_state::{ANONYMOUS_SECRET, Answer, GraphQuery, Mergeable, Query};
 use agent_types::duration;
 
 /// The response headers that all reads share.
@@ -39,6 +38,34 @@ pub(super) struct Headers {
 }
 
 impl Headers {
+    fn new(
+        index: u64,
+        known_leader: bool,
+        last_contact: Duration,
+        consistency: Consistency,
+    ) -> Self {
+        Self {
+            index: index.max(1),
+            known_leader,
+            last_contact: u64::try_from(last_contact.as_millis()).unwrap_or(u64::MAX),
+            effective: effective(consistency),
+            has_effective: false,
+            cached: None,
+            translated: false,
+            filtered: false,
+            anonymous: false,
+        }
+    }
+
+    /// These headers for a result from which ACLs have removed entries, or not.
+    pub(super) fn filtered<A: Api>(self, server: &Server<A>, filtered: bool) -> Self {
+        Self {
+            filtered,
+            anonymous: filtered && server.api().secret() == ANONYMOUS_SECRET,
+            ..self
+        }
+    }
+
     /// The Raft index of the result.
     pub(super) fn index(&self) -> u64 {
         self.index
@@ -127,64 +154,197 @@ impl BodyMeta {
     }
 }
 
+/// How a request reads, by its parameters and the agent's settings.
+pub(super) struct Read {
+    options: ReadOptions,
+    /// For `?cached`, on an endpoint that has it.
+    cache: Option<CacheControl>,
+    /// Whether the response has `X-Consul-Effective-Consistency`.
+    has_effective: bool,
+}
+
+impl Read {
+    /// # Errors
+    /// 400 for invalid parameters.
+    pub(super) fn new<A: Api>(
+        server: &Server<A>,
+        params: &Params,
+        query: &Query,
+    ) -> Result<Self, Error> {
+        let settings = server.settings();
+        check_scope(settings, params)?;
+        let mut read = Self {
+            options: options(settings, server.random(), params)?,
+            cache: None,
+            has_effective: has_effective(query),
+        };
+        if is_cached(query) {
+            // As in Consul: the entries of these are refreshed in the background, so a client never gives up on one.
+            let control = if settings.server {
+                params.cache_control
+            } else {
+                CacheControl::default()
+            };
+            read.use_cache(server, params, control);
+        }
+        let (options, may_be_old) = (&mut read.options, settings.discovery_max_stale);
+        if !may_be_old.is_zero()
+            && options.consistency == Consistency::Default
+            && query.is_of_catalog()
+        {
+            options.consistency = Consistency::Stale;
+            options.max_stale = Some(may_be_old);
+        }
+        Ok(read)
+    }
+
+    /// A read for a prepared query, which ignores `?index=` and `?wait=`.
+    ///
+    /// # Errors
+    /// 400 for invalid parameters.
+    pub(super) fn for_prepared_query<A: Api>(
+        server: &Server<A>,
+        params: &Params,
+    ) -> Result<Self, Error> {
+        let mut read = Self {
+            options: options_without_wait(server, params)?,
+            cache: None,
+            has_effective: true,
+        };
+        read.use_cache(server, params, params.cache_control);
+        Ok(read)
+    }
+
+    fn use_cache<A: Api>(&mut self, server: &Server<A>, params: &Params, control: CacheControl) {
+        if !(server.settings().use_cache && params.has("cached")) {
+            return;
+        }
+        self.cache = Some(control);
+        if has_own_state(server) && self.options.consistency == Consistency::Default {
+            // The state of a server is its cache, and the last contact with the leader its age. Within
+            // `stale-if-error` it does not try the leader, with which it has no contact.
+            self.options.consistency = Consistency::Stale;
+            let seconds = control
+                .max_age
+                .map(|age| age.max(control.stale_if_error.unwrap_or(0)));
+            self.options.max_stale = seconds.map(|seconds| Duration::from_secs(seconds.into()));
+        }
+    }
+
+    /// Whether the request has `?index=`.
+    pub(super) fn blocks(&self) -> bool {
+        self.options.min_index > 0
+    }
+
+    pub(super) fn consistency(&self) -> Consistency {
+        self.options.consistency
+    }
+
+    /// Waits until the query can be answered.
+    pub(super) fn find<'a, A: Api>(
+        &'a self,
+        server: &'a Server<A>,
+        query: &'a Query,
+    ) -> impl Future<Output = Result<Found, node::Error>> + Send + 'a {
+        let found = server.api().find(query, &self.options, self.cache);
+        match self.blocks() {
+            true => Either::Left(until_shutdown(server, found)),
+            false => Either::Right(found),
+        }
+    }
+
+    /// The headers for what was found, with this index.
+    pub(super) fn headers<A: Api>(&self, server: &Server<A>, found: &Found, index: u64) -> Headers {
+        let is_own = has_own_state(server) && self.options.consistency == Consistency::Stale;
+        let age = if is_own {
+            Some(found.last_contact)
+        } else {
+            found.cache_age
+        };
+        Headers {
+            has_effective: self.has_effective,
+            cached: self
+                .cache
+                .map(|_| (age.is_some(), age.unwrap_or_default().as_secs())),
+            translated: server.settings().translate_wan_addrs,
+            ..Headers::new(
+                index,
+                found.known_leader,
+                found.last_contact,
+                self.options.consistency,
+            )
+        }
+    }
+}
+
+fn has_own_state<A: Api>(server: &Server<A>) -> bool {
+    server.settings().server && !server.is_remote_datacenter()
+}
+
+/// An answer with the addresses that this agent's clients can reach.
+pub(super) fn translated<A: Api>(server: &Server<A>, mut answer: Answer) -> Answer {
+    if server.settings().translate_wan_addrs && server.is_remote_datacenter() {
+        translate::to_wan(&mut answer);
+    }
+    answer
+}
+
 /// Reads from the node. Blocks if the request has `?index=`.
 pub(super) fn read<'s, A: Api>(
     server: &'s Server<A>,
     params: &Params,
     query: Query,
 ) -> impl Future<Output = Result<(Answer, Headers), Error>> + Send + use<'s, A> {
-    let settings = server.settings();
-    let options =
-        check_scope(settings, params).and_then(|()| options(settings, server.random(), params));
-    let mut options = match options {
-        Ok(options) => options,
-        Err(error) => return Either::Right(ready(Err(error))),
+    let read = match Read::new(server, params, &query) {
+        Ok(read) => read,
+        Err(error) => return Either::Right(Either::Left(ready(Err(error)))),
     };
-    let cached = settings.use_cache && params.has("cached") && is_cached(&query);
-    if cached && settings.server && options.consistency == Consistency::Default {
-        // A server answers `?cached` from its own copy of the state, without asking the leader.
-        options.consistency = Consistency::Stale;
-        let seconds = params.max_age.map(u64::from);
-        options.max_stale = seconds.map(Duration::from_secs);
+    if read.cache.is_some() {
+        return Either::Right(Either::Right(Box::pin(async move {
+            let found = read.find(server, &query).await?;
+            let headers = read.headers(server, &found, found.index(&query));
+            let reply = found.reply(&query).await;
+            Ok((
+                translated(server, reply.answer),
+                headers.filtered(server, reply.filtered),
+            ))
+        })));
     }
-    let may_be_old = settings.discovery_max_stale;
-    if !may_be_old.is_zero() && options.consistency == Consistency::Default && is_discovery(&query)
-    {
-        options.consistency = Consistency::Stale;
-        options.max_stale = Some(may_be_old);
-    }
-    let consistency = options.consistency;
-    let cached = cached.then_some(settings.server && consistency == Consistency::Stale);
-    let blocks = options.min_index > 0;
-    let elsewhere = server.is_remote_datacenter();
-    let reply = server.api().read(query, options);
+    let (blocks, has_effective, consistency) =
+        (read.blocks(), read.has_effective, read.consistency());
+    let reply = server.api().read(query, read.options);
     let reply = match blocks {
-        // A query may block for minutes, and must not delay the shutdown.
         true => Either::Left(until_shutdown(server, reply)),
         false => Either::Right(reply),
     };
     Either::Left(reply.map(move |reply| {
-        let mut reply = reply?;
-        let translated = server.settings().translate_wan_addrs;
-        if translated && elsewhere {
-            translate::to_wan(&mut reply.answer);
-        }
-        let mut headers = headers(&reply, consistency, cached);
-        headers.translated = translated;
-        headers.anonymous = reply.filtered && server.api().secret() == ANONYMOUS_SECRET;
-        Ok((reply.answer, headers))
+        let reply = reply?;
+        let headers = Headers {
+            has_effective,
+            translated: server.settings().translate_wan_addrs,
+            ..Headers::new(
+                reply.index,
+                reply.known_leader,
+                reply.last_contact,
+                consistency,
+            )
+        };
+        Ok((
+            translated(server, reply.answer),
+            headers.filtered(server, reply.filtered),
+        ))
     }))
 }
 
-/// Waits for a reply, but at most until the shutdown begins.
+/// Waits for a reply, but at most until the shutdown begins: a query may block for minutes.
 ///
 /// Not an `async fn`, which would store the future twice while it waits.
-fn until_shutdown<'s, A: Api, F>(
+fn until_shutdown<'s, A: Api, T, F>(
     server: &'s Server<A>,
     reply: F,
-) -> impl Future<Output = Result<Reply, node::Error>> + Send + use<'s, A, F>
+) -> impl Future<Output = Result<T, node::Error>> + Send + use<'s, A, T, F>
 where
-    F: Future<Output = Result<Reply, node::Error>> + Send,
+    F: Future<Output = Result<T, node::Error>> + Send,
 {
     let mut reply = Box::pin(reply);
     let mut stopped = Box::pin(server.shutdown().cancelled());
@@ -195,31 +355,6 @@ where
             stopped.map(|()| Err(node::Error::ShuttingDown))
         }
     })
-}
-
-/// A function that turns the answer to a read into a response. `T` is what the endpoint kept for it.
-pub(super) type Render<'s, A, T> =
-    fn(&'s Server<A>, Params, T, Answer, Headers) -> ResponseFuture<'s>;
-
-/// Reads from the node, then renders the response.
-///
-/// `query` comes with a value that `render` receives. Thousands of blocking queries may wait here, so that the future
-/// holds only the query, the parameters and that value. What rendering needs is allocated afterwards.
-pub(super) fn read_and_render<'s, A: Api, T: Send + 's>(
-    server: &'s Server<A>,
-    params: Params,
-    query: Result<(Query, T), Error>,
-    render: Render<'s, A, T>,
-) -> ResponseFuture<'s> {
-    let (query, with) = match query {
-        Ok(query) => query,
-        Err(error) => return Box::pin(ready(Err(error))),
-    };
-    let found = read(server, &params, query);
-    Box::pin(found.then(move |found| match found {
-        Ok((answer, headers)) => render(server, params, with, answer, headers),
-        Err(error) => Box::pin(ready(Err(error))),
-    }))
 }
 
 /// Refuses `?ns=` and `?partition=`, which need Consul Enterprise.
@@ -251,10 +386,15 @@ pub(super) async fn reply_now<A: Api>(
     params: &Params,
     query: Query,
 ) -> Result<(Reply, Consistency), Error> {
-    let mut options = options(server.settings(), server.random(), params)?;
-    (options.min_index, options.wait) = Default::default();
+    let options = options_without_wait(server, params)?;
     let consistency = options.consistency;
     Ok((server.api().read(query, options).await?, consistency))
+}
+
+fn options_without_wait<A: Api>(server: &Server<A>, params: &Params) -> Result<ReadOptions, Error> {
+    let mut options = options(server.settings(), server.random(), params)?;
+    (options.min_index, options.wait) = Default::default();
+    Ok(options)
 }
 
 /// Reads more data for a response, without blocking.
@@ -339,29 +479,40 @@ pub(super) fn wait(
 /// A blocking query may exceed its time limit by up to one part in this many. Consul's value.
 const JITTER_FRACTION: u128 = 16;
 
-/// Whether this is a read of `/v1/catalog` or `/v1/health`.
-fn is_discovery(query: &Query) -> bool {
-    matches!(
-        query,
-        Query::Nodes { .. }
-            | Query::NodeServices { .. }
-            | Query::NodeChecks { .. }
-            | Query::ServiceChecks { .. }
-            | Query::StateChecks { .. }
-            | Query::ChecksWithMeta { .. }
-            | Query::Instances { .. }
-    ) || is_cached(query)
-}
-
 /// Whether Consul's agents cache this read for `?cached`.
 fn is_cached(query: &Query) -> bool {
-    matches!(
-        query,
+    match query {
+        Query::Merged(query) => !matches!(query, Mergeable::Node { .. }),
         Query::Services { .. }
-            | Query::ServiceNodes { .. }
-            | Query::ServiceHealth { .. }
-            | Query::MeshHealth { .. }
-    )
+        | Query::Instances { .. }
+        | Query::ServiceNodes { .. }
+        | Query::ServiceHealth { .. }
+        | Query::MeshHealth { .. }
+        | Query::IngressHealth { .. }
+        | Query::Chain(_) => true,
+        _ => false,
+    }
+}
+
+/// Whether Consul sends `X-Consul-Effective-Consistency` for this read.
+fn has_effective(query: &Query) -> bool {
+    query.is_of_catalog()
+        || matches!(
+            query,
+            Query::NodeInfos { .. }
+                | Query::Graph(
+                    GraphQuery::Topology(_)
+                        | GraphQuery::Gateway { .. }
+                        | GraphQuery::Connection { .. }
+                )
+                | Query::Merged(_)
+                | Query::IngressHealth { .. }
+                | Query::GatewayServices { .. }
+                | Query::Chain(_)
+                | Query::ExportedServices
+                | Query::PreparedQuery { .. }
+                | Query::PreparedQueries
+        )
 }
 
 /// The value of `X-Consul-Effective-Consistency`.
@@ -370,37 +521,6 @@ pub(super) fn effective(consistency: Consistency) -> &'static str {
         Consistency::Default => "leader",
         Consistency::Consistent => "consistent",
         Consistency::Stale => "stale",
-    }
-}
-
-/// The headers of a reply. `cached` is set for `?cached`, and true if this server answered from its own state.
-pub(super) fn headers(reply: &Reply, consistency: Consistency, cached: Option<bool>) -> Headers {
-    let is_catalog = matches!(
-        reply.answer,
-        Answer::Nodes(_)
-            | Answer::NodeInfos(_)
-            | Answer::Graph(_)
-            | Answer::Services(_)
-            | Answer::ServiceNodes(_)
-            | Answer::NodeServices(_)
-            | Answer::Checks(_)
-            | Answer::ServiceHealth(_)
-            | Answer::GatewayServices(_)
-            | Answer::Chain(_)
-            | Answer::ExportedServices(_)
-            | Answer::PreparedQuery(_)
-            | Answer::PreparedQueries(_)
-    );
-    Headers {
-        index: reply.index.max(1),
-        known_leader: reply.known_leader,
-        last_contact: u64::try_from(reply.last_contact.as_millis()).unwrap_or(u64::MAX),
-        effective: effective(consistency),
-        has_effective: is_catalog,
-        cached: cached.map(|hit| (hit, reply.last_contact.as_secs())),
-        translated: false,
-        filtered: reply.filtered,
-        anonymous: false,
     }
 }
 

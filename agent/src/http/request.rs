@@ -9,11 +9,23 @@ use hyper::{Method, StatusCode};
 use super::Settings;
 use super::error::Error;
 use super::server::http1::{BodyError, Http1Stream, RequestHead};
+use crate::node::CacheControl;
 use agent_types::percent;
 use agent_types::{Secret, go_bool, name};
 
 /// How long a client may take to send a body. The largest allowed body needs 9 KB/s.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Size above which a body is decoded on the pool.
+const SMALL_JSON_BYTES_MAX: usize = 64 << 10;
+
+/// Moves to the pool if decoding this JSON would hold up other requests.
+pub(super) async fn ready_to_decode(body: Bytes) -> Bytes {
+    if body.len() > SMALL_JSON_BYTES_MAX {
+        agent_env::move_to_pool().await;
+    }
+    body
+}
 
 /// A request.
 pub(super) struct Request {
@@ -50,7 +62,7 @@ impl Request {
             params = Params::parse(&path[query + 1..]);
             path.truncate(query);
         }
-        params.max_age = head.max_age;
+        params.cache_control = head.cache_control;
         match decode(&path, false) {
             // As it is, without a copy.
             Some(Cow::Borrowed(_)) => {}
@@ -109,7 +121,8 @@ impl Request {
     /// Those of [`Request::body`].
     pub(super) async fn json_body(&mut self, settings: &Settings) -> Result<Bytes, Error> {
         let limit = settings.http_max_request_body_size;
-        self.body(limit, Some("http_max_request_body_size")).await
+        let body = self.body(limit, Some("http_max_request_body_size")).await?;
+        Ok(ready_to_decode(body).await)
     }
 
     /// As [`Request::body`], with another time limit.
@@ -143,8 +156,8 @@ pub(super) struct Params {
     text: Box<str>,
     /// For each parameter, the ends of its name and of its value in `text`.
     ends: Box<[(u32, u32)]>,
-    /// Maximum age of a cached response in seconds, from the header `Cache-Control`.
-    pub(super) max_age: Option<u32>,
+    /// The header `Cache-Control`.
+    pub(super) cache_control: CacheControl,
 }
 
 impl Params {
@@ -176,7 +189,7 @@ impl Params {
         Self {
             text: text.into(),
             ends: ends.into(),
-            max_age: None,
+            cache_control: CacheControl::default(),
         }
     }
 
@@ -185,12 +198,13 @@ impl Params {
         let pairs = std::iter::once((name, value)).chain(self.pairs());
         let parsed = Self::parse(&join_pairs(pairs));
         *self = Self {
-            max_age: self.max_age,
+            cache_control: self.cache_control,
             ..parsed
         };
     }
 
-    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+    /// All names and values, in the request's order.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         let mut from = 0;
         self.ends.iter().map(move |&(name_end, value_end)| {
             let (name_end, value_end) = (name_end as usize, value_end as usize);

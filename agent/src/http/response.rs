@@ -1,10 +1,14 @@
 //! Responses, and constructors for text and JSON.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use hyper::StatusCode;
 use serde::Serialize;
 use serde_json::ser::PrettyFormatter;
+
+use super::list::List;
 
 /// A response of this API.
 pub(super) struct Response {
@@ -26,6 +30,8 @@ pub(super) enum Value {
 pub(super) enum Body {
     /// A complete body.
     Whole(Bytes),
+    /// A JSON array that is encoded while it is sent.
+    List(Arc<List>),
     /// A body that is sent in chunks as they become available.
     Stream(BoxStream<'static, Bytes>),
 }
@@ -64,6 +70,11 @@ pub(super) fn text(status: StatusCode, text: impl Into<Bytes>) -> Response {
 
 /// A JSON response. `pretty` indents it by 4 spaces and adds a final newline.
 pub(super) fn json<T: Serialize + ?Sized>(value: &T, pretty: bool) -> Response {
+    with_json(Body::Whole(encode(value, pretty).into()))
+}
+
+/// The body of [`json`].
+pub(super) fn encode<T: Serialize + ?Sized>(value: &T, pretty: bool) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(512);
     let written = if pretty {
         let formatter = PrettyFormatter::with_indent(b"    ");
@@ -74,12 +85,12 @@ pub(super) fn json<T: Serialize + ?Sized>(value: &T, pretty: bool) -> Response {
     };
     // Maps have string keys and numbers are finite, and a vector takes every byte.
     written.expect("every value of this API has a JSON form");
-    whole_json(bytes.into())
+    bytes
 }
 
-/// A response with JSON that is already encoded.
-pub(super) fn whole_json(bytes: Bytes) -> Response {
-    let mut response = Response::new(StatusCode::OK, Body::Whole(bytes));
+/// A response whose body is JSON.
+pub(super) fn with_json(body: Body) -> Response {
+    let mut response = Response::new(StatusCode::OK, body);
     response.set("Content-Type", Value::Static("application/json"));
     response
 }

@@ -10,6 +10,7 @@ use agent_state::filter::schema::Schema;
 /// The request's filter expression, if it has one.
 ///
 /// Boxed, because most blocking queries wait without one.
+#[derive(Default)]
 pub(super) struct ResultFilter(Option<Box<Filter>>);
 
 impl ResultFilter {
@@ -31,11 +32,7 @@ impl ResultFilter {
 
     /// Whether an entry matches. Without a filter the entry is not serialized.
     pub(super) fn matches<T: Serialize>(&self, entry: &T) -> bool {
-        let Some(filter) = &self.0 else {
-            return true;
-        };
-        let value = serde_json::to_value(entry).expect("every value of this API has a JSON form");
-        filter.keeps(&value)
+        self.0.as_ref().is_none_or(|filter| filter.keeps(entry))
     }
 
     /// The entries that match.

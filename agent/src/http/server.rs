@@ -13,10 +13,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::endpoints::kv;
+use super::endpoints::ui::services::SummaryCache;
 use super::error::{Error, wrong_method};
+use super::list::{self, Elements};
 use super::request::{Params, Request};
 use super::response::{self, Response, Value};
-use super::response_cache::{ResponseCache, WeakResponseCache};
+use super::result_filter::ResultFilter;
+use super::sharing::{Memory, Questions};
 use super::{Api, Process, Settings, near_sort, pages};
 use crate::connection_limit::{ConnectionLimit, ConnectionPermit, refuse};
 use crate::metrics::{Metrics, Timer};
@@ -86,7 +89,9 @@ struct ServerContext {
     process: Arc<dyn Process>,
     shutdown: CancellationToken,
     seats: ConnectionLimit,
-    response_cache: WeakResponseCache,
+    questions: Questions,
+    memory: Memory,
+    summaries: SummaryCache,
     /// Request timers by index in [`ENDPOINTS`], then by index in the endpoint's methods.
     timers: Vec<Vec<Timer>>,
     /// Timers of writes, by [`write_kind`].
@@ -127,7 +132,9 @@ impl<A: Api> Server<A> {
                 process,
                 shutdown,
                 seats: ConnectionLimit::new(MAX_CONNECTIONS),
-                response_cache: WeakResponseCache::default(),
+                questions: Questions::default(),
+                memory: Memory::default(),
+                summaries: SummaryCache::default(),
                 timers,
             }),
         })
@@ -198,15 +205,14 @@ impl<A: Api> Server<A> {
                 accepted = listener.accept() => accepted,
             };
             match accepted {
-                Ok((stream, from)) => {
-                    match self.connection_permit(from) {
-                        Some(permit) => {
-                            let server = self.clone();
-                            connections.spawn(connection::serve(server, stream, from, permit))
-                        }
-                        None => connections.spawn(refuse(stream, REFUSAL)),
-                    };
-                }
+                Ok((stream, from)) => match self.connection_permit(from) {
+                    Some(permit) => {
+                        let serving = connection::serve(self.clone(), stream, from, permit);
+                        let threads = &self.context.env.threads;
+                        threads.spawn_connection(connections.track_future(serving));
+                    }
+                    None => drop(connections.spawn(refuse(stream, REFUSAL))),
+                },
                 Err(error) => {
                     tracing::warn!(target: "http", %error, "Failed to accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -417,11 +423,6 @@ impl<A: Api> Server<A> {
         self.context.metrics.clone()
     }
 
-    /// Whether long computations may use threads. False in the simulation.
-    pub(super) fn has_threads(&self) -> bool {
-        self.context.env.disk.wants_threads()
-    }
-
     pub(super) fn process(&self) -> &dyn Process {
         &*self.context.process
     }
@@ -440,9 +441,27 @@ impl<A: Api> Server<A> {
         self.context.settings.pretty || params.has("pretty")
     }
 
-    /// The cache of service health responses, to be held while a blocking query waits.
-    pub(super) fn response_cache(&self) -> Arc<ResponseCache> {
-        self.context.response_cache.get_or_create()
+    /// A response with a JSON array, which is streamed if it is long. `show` adds the element of a row.
+    pub(super) fn list<T: Send + Sync + 'static>(
+        &self,
+        params: &Params,
+        filter: ResultFilter,
+        rows: Vec<T>,
+        show: impl Fn(&T, &mut Elements<'_>) + Send + Sync + 'static,
+    ) -> Response {
+        list::json(rows, show, filter, self.is_pretty(params), self.memory())
+    }
+
+    pub(super) fn questions(&self) -> &Questions {
+        &self.context.questions
+    }
+
+    pub(super) fn memory(&self) -> &Memory {
+        &self.context.memory
+    }
+
+    pub(super) fn summaries(&self) -> &SummaryCache {
+        &self.context.summaries
     }
 
     /// Proposes a command to Raft, and records how long it took.

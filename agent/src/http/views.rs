@@ -6,26 +6,51 @@ use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
+use uuid::Uuid;
 
 use agent_state::{
     Check, CheckStatus, Locality, Mesh, Node, NodeInfo, Service, ServiceAddress, ServiceHealth,
-    ServiceNode, ServicePort, ServicesOfNode, Weights,
+    ServiceNode, ServicePort, ServicesOfNode, SmallMap, Weights,
 };
 
 /// The key of a node's meta data that holds its version.
 const VERSION: &str = "consul-version";
 
 /// An empty object.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct EmptyObject {}
+
+/// Consul's defaults of `Proxy`.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NoProxy {
+    mode: &'static str,
+    mesh_gateway: EmptyObject,
+    expose: EmptyObject,
+}
+
+/// A node id; an empty string for none.
+struct NodeId(Option<Uuid>);
+
+impl Serialize for NodeId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Some(id) => id.serialize(serializer),
+            None => serializer.serialize_str(""),
+        }
+    }
+}
 
 /// A service's `Proxy`: the registered fields, and Consul's defaults for the others.
 struct Proxy<'a>(Option<&'a Mesh>);
 
 impl Serialize for Proxy<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut shown = json!({"Mode": "", "MeshGateway": {}, "Expose": {}});
         let given = self.0.map_or("", |mesh| mesh.proxy.as_str());
+        if given.is_empty() {
+            return NoProxy::default().serialize(serializer);
+        }
+        let mut shown = json!(NoProxy::default());
         if let (Some(shown), Ok(Value::Object(given))) =
             (shown.as_object_mut(), serde_json::from_str(given))
         {
@@ -40,9 +65,10 @@ struct JsonOrEmpty<'a>(&'a str);
 
 impl Serialize for JsonOrEmpty<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match serde_json::from_str::<Value>(self.0) {
-            Ok(value) => value.serialize(serializer),
-            Err(_) => EmptyObject {}.serialize(serializer),
+        let text = Some(self.0).filter(|text| !text.is_empty());
+        match text.and_then(|text| serde_json::from_str::<Value>(text).ok()) {
+            Some(value) => value.serialize(serializer),
+            None => EmptyObject {}.serialize(serializer),
         }
     }
 }
@@ -52,22 +78,22 @@ impl Serialize for JsonOrEmpty<'_> {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct CatalogService<'a> {
     #[serde(rename = "ID")]
-    id: String,
+    id: NodeId,
     node: &'a str,
     address: &'a str,
     datacenter: &'a str,
-    tagged_addresses: &'a BTreeMap<String, String>,
-    node_meta: &'a BTreeMap<String, String>,
+    tagged_addresses: &'a SmallMap,
+    node_meta: &'a SmallMap,
     service_kind: &'a str,
     #[serde(rename = "ServiceID")]
     service_id: &'a str,
     service_name: &'a str,
     service_tags: &'a [String],
     service_address: &'a str,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    service_tagged_addresses: &'a BTreeMap<String, ServiceAddress>,
+    #[serde(skip_serializing_if = "SmallMap::is_empty")]
+    service_tagged_addresses: &'a SmallMap<ServiceAddress>,
     service_weights: Weights,
-    service_meta: &'a BTreeMap<String, String>,
+    service_meta: &'a SmallMap,
     service_port: u16,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     service_ports: Vec<ServicePort>,
@@ -84,7 +110,7 @@ impl<'a> CatalogService<'a> {
     pub(super) fn of(entry: &'a ServiceNode) -> Self {
         let ServiceNode { node, service } = entry;
         Self {
-            id: node.id.map(|id| id.to_string()).unwrap_or_default(),
+            id: NodeId(node.id),
             node: &node.node,
             address: &node.address,
             datacenter: &node.datacenter,
@@ -122,9 +148,9 @@ pub(super) struct NodeService<'a> {
     service: &'a str,
     tags: &'a [String],
     address: &'a str,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    tagged_addresses: &'a BTreeMap<String, ServiceAddress>,
-    meta: &'a BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "SmallMap::is_empty")]
+    tagged_addresses: &'a SmallMap<ServiceAddress>,
+    meta: &'a SmallMap,
     port: u16,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ports: Vec<ServicePort>,
@@ -286,13 +312,16 @@ impl<'a> HealthView<'a> {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct NodeInfoView<'a> {
     #[serde(rename = "ID")]
-    id: String,
+    id: NodeId,
     node: &'a str,
     address: &'a str,
-    tagged_addresses: &'a BTreeMap<String, String>,
-    meta: Cow<'a, BTreeMap<String, String>>,
+    tagged_addresses: &'a SmallMap,
+    meta: Cow<'a, SmallMap>,
     services: Vec<NodeService<'a>>,
     checks: Vec<CheckView<'a>>,
+    /// Only in a summary.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_count: Option<usize>,
 }
 
 impl<'a> NodeInfoView<'a> {
@@ -306,14 +335,24 @@ impl<'a> NodeInfoView<'a> {
             meta.to_mut().insert(VERSION.to_owned(), version.to_owned());
         }
         Self {
-            id: node.id.map(|id| id.to_string()).unwrap_or_default(),
+            id: NodeId(node.id),
             node: &node.node,
             address: &node.address,
             tagged_addresses: &node.tagged_addresses,
             meta,
             services: info.services.iter().map(|s| NodeService::of(s)).collect(),
             checks: checks(&info.checks),
+            service_count: None,
         }
+    }
+
+    /// This entry with the number of services. Of these it keeps the one that marks a server, and of the checks those of
+    /// the node itself.
+    pub(super) fn summary(mut self) -> Self {
+        self.service_count = Some(self.services.len());
+        self.services.retain(|service| service.service == "consul");
+        self.checks.retain(|check| check.service_id.is_empty());
+        self
     }
 }
 

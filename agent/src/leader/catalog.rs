@@ -98,17 +98,14 @@ pub fn next_change(
         .find_map(of_member)
         .or_else(|| {
             let known: BTreeSet<String> = members.iter().map(|m| m.name.to_lowercase()).collect();
-            let Answer::Nodes(nodes) = store.query(&Query::Nodes {
-                meta: BTreeMap::new(),
-            }) else {
-                return None;
-            };
-            nodes.iter().find_map(|row| {
-                let name = row.node.to_lowercase();
-                let is_reaped =
-                    !known.contains(&name) && !is_paused(&name) && is_gossip_node(store, &name);
-                is_reaped.then(|| deregister(&row.node, "reaped"))
-            })
+            let mut nodes = store.gossip_nodes();
+            let node = nodes
+                .find(|name| !known.contains(*name) && !is_paused(name))?
+                .to_owned();
+            match store.query(&Query::Node { node }) {
+                Answer::Node(Some(row)) => Some(deregister(&row.node, "reaped")),
+                _ => None,
+            }
         })
 }
 

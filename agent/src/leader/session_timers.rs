@@ -56,6 +56,11 @@ impl SessionTimers {
         *self.lock() = None;
     }
 
+    /// Whether the timers run. A new leader starts them a moment after its election.
+    pub fn are_running(&self) -> bool {
+        self.lock().is_some()
+    }
+
     /// Renews a session; false if it is unknown or expired, or this server does not lead.
     pub fn renew(&self, session: &Session, now: Instant) -> bool {
         let mut timers = self.lock();

@@ -43,7 +43,7 @@ pub struct LocalService {
     /// Whether it is a sidecar that is deregistered with its service.
     pub(super) sidecar: bool,
     /// The tags in its definition. Those of `row` may come from the catalog, see `enable_tag_override`.
-    defined_tags: Vec<String>,
+    defined_tags: Arc<[String]>,
     /// Whether the definition's tags are new and not in the catalog yet, so that they replace those in the catalog.
     has_new_tags: bool,
     /// The token from its definition; may be empty.
@@ -373,7 +373,8 @@ fn add_addresses_by_family(row: &mut Service) {
             address: row.address.clone(),
             port: row.port,
         };
-        let known = row.tagged_addresses.entry(purpose.to_owned());
-        known.or_insert(own);
+        if !row.tagged_addresses.contains_key(purpose) {
+            row.tagged_addresses.insert(purpose.to_owned(), own);
+        }
     }
 }

@@ -10,7 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{Error, Node, Reply, Server};
+use super::found::refused_txn;
+use super::{Error, Found, Node, Server};
 use crate::ca;
 use crate::config::{DownPolicy, Tokens};
 use crate::node::limits::Operation;
@@ -25,7 +26,6 @@ use agent_env::Env;
 use agent_gossip::KeyringOp;
 use agent_state::{
     ANONYMOUS_SECRET, AclCommand, AclPolicy, AclToken, Command, Outcome, Query, Stamped, Store,
-    TxnOp,
 };
 use agent_types::Secret;
 
@@ -39,7 +39,7 @@ pub(super) const OLD_SERVER: &str = "a server in this cluster runs a version wit
 const NO_TOKEN_NAMES: &str = "a server in this cluster runs a version in which tokens have no Name: upgrade it first, or leave the Name out";
 
 /// Whose permissions a handle's requests have.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Caller {
     /// The agent itself: the local server allows everything. Other servers treat its requests as anonymous.
     #[default]
@@ -463,51 +463,31 @@ impl Server {
         }
     }
 
-    /// Answers a query from the current state, without what the caller may not read.
-    pub(super) fn reply(
+    /// The current state, for a caller who may run the query.
+    pub(super) fn found(
         &self,
         caller: &Caller,
         query: &Query,
         last_contact: Duration,
-    ) -> Result<Reply, Error> {
+    ) -> Result<Found, Error> {
         let known_leader = self.consensus.has_active_leader();
-        self.reply_with(caller, query, last_contact, known_leader)
+        self.found_with(caller, query, last_contact, known_leader)
     }
 
-    /// As [`Server::reply`], for a caller who knows whether the leader has a quorum.
-    pub(super) fn reply_with(
+    /// As [`Server::found`], for a caller who knows whether the leader has a quorum.
+    pub(super) fn found_with(
         &self,
         caller: &Caller,
         query: &Query,
         last_contact: Duration,
         known_leader: bool,
-    ) -> Result<Reply, Error> {
+    ) -> Result<Found, Error> {
         let store = self.shared.load();
         let holder = self.holder(&store, caller)?;
-        let (mut answer, mut filtered) = (None, false);
         if let Some(holder) = &holder {
             holder.check_query(query)?;
-            answer = match query {
-                Query::Txn(ops) => refused_txn(holder, &store, ops).and_then(|refused| {
-                    let agent_state::Outcome::TxnFailed(errors) = refused else {
-                        return None;
-                    };
-                    Some(agent_state::Answer::Txn(Err(errors)))
-                }),
-                query => holder.broader_query(query).map(|other| store.query(&other)),
-            };
         }
-        let mut answer = answer.unwrap_or_else(|| store.query(query));
-        if let Some(holder) = &holder {
-            filtered = holder.filter(query, &mut answer);
-        }
-        Ok(Reply {
-            answer,
-            index: store.index_of(query).max(1),
-            known_leader,
-            last_contact,
-            filtered,
-        })
+        Ok(Found::in_state(store, holder, known_leader, last_contact))
     }
 
     /// Checks the caller's permission for a query, before a blocking query waits.
@@ -587,11 +567,6 @@ impl Server {
             | Request::SnapshotPiece { .. } => Ok(()),
         }
     }
-}
-
-fn refused_txn(holder: &ResolvedToken, store: &Store, ops: &[TxnOp]) -> Option<Outcome> {
-    let errors = holder.check_txn(store, ops);
-    (!errors.is_empty()).then_some(Outcome::TxnFailed(errors))
 }
 
 fn new_resolver(settings: &crate::config::Acl, datacenter: &str) -> Resolver {

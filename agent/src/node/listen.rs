@@ -23,7 +23,7 @@ use crate::tls::{Peer, Tls};
 use agent_env::{BoxStream, Listener};
 use agent_raft::Service;
 use agent_raft::transport::{
-    self, Handler, IDENTIFIED_SINCE, IncomingCall, Purpose, REPLACED_TIME_MAX,
+    self, Handler, IDENTIFIED_SINCE, IncomingCall, MAX_FRAME, Purpose, REPLACED_TIME_MAX,
 };
 use agent_types::ReportedErrors;
 
@@ -108,6 +108,7 @@ impl Drop for CountGuard<'_> {
 }
 
 /// Answers requests on one connection of another node.
+#[derive(Clone)]
 struct Calls {
     node: Node,
     /// The other node's address.
@@ -134,6 +135,11 @@ impl Handler for Calls {
             Ok(request) if self.is_unchecked(version) && request.needs_cluster() => {
                 Response(Err(super::Error::NoLeader))
             }
+            Ok(request) if request.is_read_of_many() => {
+                let calls = self.clone();
+                let answer = async move { calls.answer(request, deadline).await.map(encode_read) };
+                return Ok(self.node.env().threads.spread(answer).await);
+            }
             Ok(request) => match self.answer(request, deadline).await {
                 Some(answered) => answered,
                 None => return Ok(None),
@@ -144,6 +150,20 @@ impl Handler for Calls {
         };
         Ok(Some(answered.encode()))
     }
+}
+
+/// Encodes the response to a read, or a refusal if it does not fit into a frame: that would end the connection.
+fn encode_read(response: Response) -> Bytes {
+    let bytes = response.encode();
+    if bytes.len() + size_of::<u64>() <= MAX_FRAME {
+        return bytes;
+    }
+    let why = format!(
+        "the result has {} MiB, and at most {} MiB can be sent between agents: ask a server directly, or for less",
+        bytes.len().div_ceil(1 << 20),
+        MAX_FRAME >> 20
+    );
+    Response(Err(super::Error::Refused(why))).encode()
 }
 
 impl Calls {
@@ -245,7 +265,19 @@ async fn connection(
     let settings = TlsChanges::new(tls);
     let versions = calls.node.inner.versions.own();
     let handshake = async {
-        let accepted = tls.accept_rpc(stream).await;
+        let accepted = if tls.accepts_rpc() && !is_peer(&calls.node, calls.from) {
+            // Thousands of clients connect at once when a server returns, and each takes a millisecond.
+            let (tls, threads) = (tls.clone(), calls.node.env().threads.clone());
+            let accept = async move {
+                threads
+                    .spread(async move { tls.accept_rpc(stream).await })
+                    .await
+            };
+            let accepted = AbortOnDropHandle::new(requests.spawn(accept)).await;
+            accepted.unwrap_or_else(|error| Err(std::io::Error::other(error)))
+        } else {
+            tls.accept_rpc(stream).await
+        };
         let (stream, peer) = accepted.map_err(|e| {
             let from = calls.from.ip();
             tls.report_expired(from, &from.to_string(), &e);
@@ -315,6 +347,18 @@ async fn connection(
         Purpose::Append => unless_replaced(service.serve_append(connection), outdated).await,
         Purpose::Snapshot => unless_replaced(service.serve_snapshot(connection), outdated).await,
     }
+}
+
+/// Whether a connection comes from the address of a server in the Raft configuration.
+fn is_peer(node: &Node, from: SocketAddr) -> bool {
+    node.inner.server.as_ref().is_some_and(|server| {
+        let status = server.consensus.status();
+        let mut addresses = status
+            .peers
+            .keys()
+            .filter_map(|id| server.consensus.address(*id, &status));
+        addresses.any(|address| address.ip() == from.ip())
+    })
 }
 
 /// Why the settings of TLS do not allow a connection.

@@ -54,7 +54,12 @@ impl Node {
         }
         self.reload_tokens(&config.acl.tokens);
         self.inner.rates.reload(config);
-        local.set_meta(own_row(config, self.inner.node_id).meta);
+        local.set_meta(
+            own_row(config, self.inner.node_id)
+                .meta
+                .into_iter()
+                .collect(),
+        );
         Ok(())
     }
 
@@ -68,7 +73,7 @@ impl Node {
 
     /// The node's metadata: that of the configuration, and the keys that the agent adds.
     pub fn meta(&self) -> BTreeMap<String, String> {
-        self.local().node().meta.clone()
+        self.local().node().meta.clone().into_iter().collect()
     }
 }
 

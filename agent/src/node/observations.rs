@@ -140,8 +140,8 @@ impl Node {
     /// The answer to a query from this server's own state, however old that is, or from any server.
     async fn look_up(&self, query: Query) -> Option<Answer> {
         if let (Some(server), None) = (&self.inner.server, &self.remote_datacenter) {
-            let reply = server.reply(&self.caller, &query, Duration::ZERO);
-            return reply.ok().map(|reply| reply.answer);
+            let found = server.found(&self.caller, &query, Duration::ZERO);
+            return Some(found.ok()?.reply(&query).await.answer);
         }
         let options = ReadOptions {
             consistency: Consistency::Stale,

@@ -9,21 +9,26 @@ use futures::future::{Either, ready};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Consistency, Error, Node, PeerRef, RaftServer, ReadOptions, Reply};
+use super::{Error, Node, PeerRef, RaftServer};
 use crate::leader::autopilot::ClusterHealth;
 use crate::leader::peers::server_addr;
 use crate::node::limits::Operation;
 use crate::rpc::{Answer, Request, Response};
 use agent_raft as raft;
 use agent_raft::transport;
-use agent_state::{Command, Outcome, Query, Session, Stamped};
+use agent_state::{Command, Outcome, Session, Stamped};
 
 mod answer;
+mod cache;
+mod forwarded;
 mod local_shortage;
+mod read;
 mod read_index;
 mod remote_datacenter;
 mod server;
 
+pub use cache::CacheControl;
+pub(super) use forwarded::ForwardedReads;
 pub(super) use read_index::ReadIndexes;
 
 /// Timeout of a proposal.
@@ -40,6 +45,12 @@ enum Try<T> {
     Done(T),
     /// Nothing was done: try again until the deadline.
     Again(Error),
+}
+
+impl From<Response> for Result<Answer, Error> {
+    fn from(response: Response) -> Self {
+        response.0
+    }
 }
 
 impl From<raft::Error> for Error {
@@ -106,89 +117,6 @@ impl Node {
         match answer {
             Answer::Applied(outcome) => Ok(outcome),
             _ => Err(Error::Unknown),
-        }
-    }
-
-    /// Runs a query, on this server or through another one.
-    pub fn read(
-        &self,
-        query: Query,
-        options: ReadOptions,
-    ) -> impl Future<Output = Result<Reply, Error>> + Send {
-        if let Err(refused) = self.check_rate_limit(|| Operation::of_query(&query)) {
-            return Either::Left(ready(Err(refused)));
-        }
-        if let (Some(server), None) = (&self.inner.server, &self.remote_datacenter)
-            && let Some(reply) = server.read_at_once(&self.caller, &query, &options)
-        {
-            return Either::Left(ready(reply));
-        }
-        // Boxed, to keep the future of an immediate read small. Futures that wait for long are boxed again below.
-        Either::Right(Box::pin(self.read_or_forward(query, options)))
-    }
-
-    /// Whether [`Node::read`] would answer immediately from this node's own state, and with the same result as at this
-    /// index. Always false while rate limits are enabled, or cached responses would bypass them.
-    pub fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {
-        if self.inner.rates.is_enabled() {
-            return false;
-        }
-        let server = self.inner.server.as_ref();
-        server.is_some_and(|server| server.is_unchanged(&self.caller, query, options, index))
-    }
-
-    #[expect(
-        clippy::manual_async_fn,
-        reason = "it would keep its arguments twice, for as long as a blocking query waits"
-    )]
-    fn read_or_forward(
-        &self,
-        query: Query,
-        options: ReadOptions,
-    ) -> impl Future<Output = Result<Reply, Error>> + Send {
-        async move {
-            let (query, options) = (&query, &options);
-            // The deadline applies to all attempts together.
-            let until = Instant::now() + options.wait;
-            if let Some(datacenter) = &self.remote_datacenter {
-                return Box::pin(self.read_in_datacenter(datacenter, query, options, until)).await;
-            }
-            if let (Some(server), Consistency::Stale) = (&self.inner.server, options.consistency)
-                && let Some(reply) = server.read_stale(&self.caller, query, options, until).await
-            {
-                return reply;
-            }
-            let answer = self
-                .retry_while_leaderless(until + CALL_TIMEOUT, || async move {
-                    match &self.inner.server {
-                        Some(server) if server.leads() => {
-                            let reply = server.read(&self.caller, query, options, until).await;
-                            Response(reply.map(read_answer))
-                        }
-                        Some(server) if read_index::is_worthwhile(query, options) => {
-                            Box::pin(self.read_as_follower(server, query, options, until)).await
-                        }
-                        _ => Box::pin(self.forward_read(query, options, until)).await,
-                    }
-                })
-                .await?;
-            into_reply(answer)
-        }
-    }
-
-    /// Forwards a read to another server, which waits for a change until `until`.
-    async fn forward_read(&self, query: &Query, options: &ReadOptions, until: Instant) -> Response {
-        let options = ReadOptions {
-            wait: until.saturating_duration_since(Instant::now()),
-            ..options.clone()
-        };
-        let any_server = options.consistency == Consistency::Stale && options.max_stale.is_none();
-        let request = Request::Read(query.clone(), options);
-        let deadline = until + CALL_TIMEOUT;
-        if self.inner.server.is_none() && any_server {
-            self.ask_any(&request, deadline).await
-        } else {
-            self.ask_leader(&request, deadline).await
         }
     }
 
@@ -328,16 +256,16 @@ impl Node {
     ///
     /// That time counts from the first failure: a read may have waited for a change before its connection was lost. Each
     /// attempt gets the time that remains. Otherwise servers would work on requests whose client has given up.
-    pub(super) async fn retry_while_leaderless<F>(
+    pub(super) async fn retry_while_leaderless<T, F>(
         &self,
         mut deadline: Instant,
         attempt: impl Fn() -> F,
-    ) -> Result<Answer, Error>
+    ) -> Result<T, Error>
     where
-        F: Future<Output = Response>,
+        F: Future<Output: Into<Result<T, Error>>>,
     {
         loop {
-            let outcome = match attempt().await.0 {
+            let outcome = match attempt().await.into() {
                 Ok(answer) => Try::Done(Ok(answer)),
                 Err(error @ (Error::NoLeader | Error::NoServers | Error::NoRoom(_))) => {
                     Try::Again(error)
@@ -498,25 +426,5 @@ impl Node {
                 (!can_repeat).then_some(Response(Err(Error::Unknown)))
             }
         }
-    }
-}
-
-/// Wraps the reply to a read.
-fn read_answer(reply: Reply) -> Answer {
-    match reply.filtered {
-        true => Answer::Filtered(Box::new(reply)),
-        false => Answer::Read(Box::new(reply)),
-    }
-}
-
-/// Unwraps the reply to a read.
-fn into_reply(answer: Answer) -> Result<Reply, Error> {
-    match answer {
-        Answer::Read(reply) => Ok(*reply),
-        Answer::Filtered(reply) => Ok(Reply {
-            filtered: true,
-            ..*reply
-        }),
-        _ => Err(Error::Unknown),
     }
 }

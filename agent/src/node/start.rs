@@ -9,6 +9,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::datacenter_replication::Replicated;
@@ -87,8 +88,9 @@ pub enum StartError {
 
 /// Starts a node in `env`. On an error, nothing of it is left running.
 ///
-/// Raft and the server port run on `raft_runtime`, everything else on the caller's runtime. Both may be the same one.
-/// In production Raft has its own thread, so that a load of requests cannot delay heartbeats.
+/// Raft and the server port run on `raft_runtime`, gossip, checks and the leader's tasks on the timers thread of `env`,
+/// and everything else on the caller's runtime. All may be the same one. In production they are three threads, so that
+/// requests delay nothing that has a deadline.
 pub async fn start(env: Env, config: Config, raft_runtime: Handle) -> Result<Node, StartError> {
     start_speaking(transport::CURRENT, env, config, raft_runtime).await
 }
@@ -132,7 +134,7 @@ pub(super) async fn start_speaking(
     let mut listener = None;
     if config.server {
         let start = open_server(&servers, &config, &addresses, &protocol, phase.subscribe());
-        let (bound, opened) = run_on(&raft_runtime, start).await?;
+        let (bound, opened) = result_of(raft_runtime.spawn(start)).await?;
         let identity = opened.consensus.identity();
         tags.insert("raft_id".to_owned(), identity.raft_id().to_string());
         if let Some(cluster) = identity.cluster() {
@@ -140,7 +142,8 @@ pub(super) async fn start_speaking(
         }
         (server, listener) = (Some(opened), Some(bound));
     }
-    let (gossip, wan) = match start_gossip(&env, &config, node_id, tags).await {
+    let pools = start_gossip(env.clone(), config.clone(), node_id, tags);
+    let (gossip, wan) = match result_of(env.threads.spawn_timer(pools)).await {
         Ok(started) => started,
         Err(error) => {
             if let Some(server) = server {
@@ -162,11 +165,13 @@ pub(super) async fn start_speaking(
             versions: protocol,
             tls,
             tokens: ArcSwap::from_pointee(tokens),
+            changing_tokens: std::sync::Mutex::default(),
             token_cache: super::access::TokenCache::default(),
             local,
             events: crate::events::Events::default(),
             request_limit: super::limits::request_limit::RequestLimit::default(),
             rates,
+            forwarded: super::route::ForwardedReads::default(),
             leaves: crate::ca::LeafCache::default(),
             certificate_error: arc_swap::ArcSwapOption::default(),
             server,
@@ -195,7 +200,7 @@ pub(super) async fn start_speaking(
             (datacenter != own).then(|| datacenter.to_owned())
         });
     }
-    node.spawn(node.clone().follow_servers(addresses));
+    node.spawn_timer(node.clone().follow_servers(addresses));
     if let Some(wan) = &node.inner.wan {
         node.spawn(node.clone().follow_remote_servers(wan.gossip.clone()));
     }
@@ -299,7 +304,7 @@ impl Node {
             acl: server.acl_duty.clone(),
             timings: server.timings.clone(),
         };
-        self.spawn(duties.run());
+        self.spawn_timer(duties.run());
         self.spawn(self.clone().watch_disk());
         self.spawn(self.clone().check_states());
         self.spawn(self.clone().follow_rate_limit_entries());
@@ -313,13 +318,13 @@ impl Node {
 
 /// Starts gossip, the WAN pool before the LAN pool: servers that see this one in the LAN pool join it to the WAN pool.
 async fn start_gossip(
-    env: &Env,
-    config: &Config,
+    env: Env,
+    config: Arc<Config>,
     id: Uuid,
     tags: Tags,
 ) -> Result<(Gossip, Option<Wan>), agent_gossip::StartError> {
-    let wan = Wan::start(env, config, id, &tags).await?;
-    match agent_gossip::start(env.clone(), gossip_settings(config, id, tags)).await {
+    let wan = Wan::start(&env, &config, id, &tags).await?;
+    match agent_gossip::start(env, gossip_settings(&config, id, tags)).await {
         Ok(gossip) => Ok((gossip, wan)),
         Err(error) => {
             if let Some(wan) = wan {
@@ -330,12 +335,9 @@ async fn start_gossip(
     }
 }
 
-/// Runs a future on another runtime, and returns its result.
-async fn run_on<T: Send + 'static>(
-    runtime: &Handle,
-    work: impl Future<Output = T> + Send + 'static,
-) -> T {
-    match runtime.spawn(work).await {
+/// Waits for a task on another runtime.
+async fn result_of<T>(task: JoinHandle<T>) -> T {
+    match task.await {
         Ok(value) => value,
         Err(error) => std::panic::resume_unwind(error.into_panic()),
     }

@@ -108,6 +108,7 @@ impl Node {
     /// # Errors
     /// If the token cannot be stored in the data directory. It is in use until the agent restarts.
     pub fn set_token(&self, token_use: TokenUse, secret: &str) -> Result<(), Error> {
+        let _one = self.inner.changing_tokens.lock();
         let mut tokens = Tokens::clone(&self.inner.tokens.load());
         *token_use.secret_mut(&mut tokens) = Secret(secret.to_owned());
         self.set_tokens(tokens.clone());
@@ -127,6 +128,7 @@ impl Node {
 
     /// Applies the tokens of a configuration, except those that were set through the API and stored.
     pub(super) fn reload_tokens(&self, configured: &Tokens) {
+        let _one = self.inner.changing_tokens.lock();
         let tokens = match self.tokens_file() {
             Some(file) => with_persisted(&*self.inner.env.disk, &file, configured),
             None => configured.clone(),

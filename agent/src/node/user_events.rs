@@ -77,7 +77,7 @@ impl Node {
         let services = self.local().services();
         let own = services
             .iter()
-            .map(|(id, own)| (id.as_str(), own.row.tags.as_slice()));
+            .map(|(id, own)| (id.as_str(), &*own.row.tags));
         Filters::of(event).matches(&self.inner.config.node_name, own)
     }
 }

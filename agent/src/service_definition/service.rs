@@ -103,10 +103,10 @@ pub(super) fn read(value: &Value) -> Result<ServiceDefinition, Error> {
             false => fields.id,
         },
         service: fields.name,
-        tags: fields.tags,
+        tags: fields.tags.into(),
         address: fields.address,
         tagged_addresses: addresses.collect(),
-        meta: fields.meta,
+        meta: fields.meta.into(),
         port: fields.port,
         socket_path: fields.socketpath,
         weights: Weights {

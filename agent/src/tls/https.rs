@@ -13,7 +13,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::Tls;
 use super::peeked::{PeekedStream, is_handshake};
-use agent_env::{BoxStream, Listener};
+use agent_env::{BoxStream, Listener, Threads};
 
 /// Maximum number of concurrent handshakes on one address; further connections are not accepted until one ends.
 const HANDSHAKES_MAX: usize = 512;
@@ -28,15 +28,17 @@ type HandshakeResult = (Option<BoxStream>, SocketAddr);
 pub struct Https {
     listener: Box<dyn Listener>,
     tls: Arc<Tls>,
+    threads: Threads,
     handshakes: FuturesUnordered<BoxFuture<'static, HandshakeResult>>,
 }
 
 impl Https {
     /// Wraps a listener.
-    pub fn new(listener: Box<dyn Listener>, tls: Arc<Tls>) -> Self {
+    pub fn new(listener: Box<dyn Listener>, tls: Arc<Tls>, threads: Threads) -> Self {
         Self {
             listener,
             tls,
+            threads,
             handshakes: FuturesUnordered::new(),
         }
     }
@@ -68,7 +70,9 @@ impl Https {
                 }
             }
         };
-        self.handshakes.push(handshake_with_limit.boxed());
+        let threads = self.threads.clone();
+        let spread = async move { threads.spread(handshake_with_limit).await };
+        self.handshakes.push(spread.boxed());
     }
 }
 

@@ -330,7 +330,7 @@ async fn https_api_accepts_only_clients_with_a_valid_certificate() {
     let files = Files::new();
     let (listener, address) = listen().await;
     let tls = files.tls("ca", "server", "verify_incoming = true");
-    tokio::spawn(serve_https(Https::new(listener, tls)));
+    tokio::spawn(serve_https(Https::new(listener, tls, Default::default())));
     // A connection without data does not block others.
     let silent = RealNet.connect(address).await.unwrap();
 
@@ -401,7 +401,7 @@ async fn client_connects_by_address_and_verifies_the_server_name() {
     let files = Files::new();
     let (listener, address) = listen().await;
     let tls = files.tls("ca", "server", "");
-    tokio::spawn(serve_https(Https::new(listener, tls)));
+    tokio::spawn(serve_https(Https::new(listener, tls, Default::default())));
     let ask = async |authority: &str, name: &str| {
         let pem = fs::read_to_string(files.path(authority)).unwrap();
         let client = Client::new(&address.to_string()).unwrap();

@@ -6,6 +6,7 @@
 
 mod check;
 mod eval;
+mod fields;
 mod lex;
 mod parse;
 pub mod schema;
@@ -13,8 +14,9 @@ pub mod schema;
 mod tests;
 
 use regex_lite::{Regex, RegexBuilder};
-use serde_json::Value;
+use serde::Serialize;
 
+use fields::Fields;
 use schema::Schema;
 
 /// Largest compiled regular expression in bytes.
@@ -68,7 +70,10 @@ pub enum Error {
 
 /// A parsed filter expression.
 #[derive(Debug)]
-pub struct Filter(Expression);
+pub struct Filter {
+    expression: Expression,
+    fields: Fields,
+}
 
 impl Filter {
     /// Parses an expression and checks it against the schema.
@@ -77,12 +82,18 @@ impl Filter {
     /// See [`Error`].
     pub fn new(text: &str, schema: &Schema) -> Result<Self, Error> {
         let expression = parse::expression(text)?;
-        check::expression(expression, schema).map(Self)
+        let expression = check::expression(expression, schema)?;
+        let fields = Fields::of(&expression);
+        Ok(Self { expression, fields })
     }
 
-    /// Whether a value matches.
-    pub fn keeps(&self, value: &Value) -> bool {
-        eval::holds(&self.0, value, &mut Vec::new())
+    /// Whether the JSON of a value matches.
+    pub fn keeps<T: Serialize>(&self, value: &T) -> bool {
+        eval::holds(
+            &self.expression,
+            &self.fields.select(value),
+            &mut Vec::new(),
+        )
     }
 }
 

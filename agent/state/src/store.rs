@@ -23,6 +23,7 @@ mod catalog;
 mod clone;
 mod command;
 mod coordinates;
+mod cost;
 mod entries;
 mod extra_fields;
 mod history;
@@ -55,13 +56,14 @@ pub use ca::{CaCommand, CaConfig, CaRoot, CaRoots, HIDDEN};
 pub use canonical::{ACL_TABLE, CANONICAL_VERSION};
 pub use catalog::{
     Check, CheckStatus, Mesh, Node, NodeInfo, SERF_HEALTH, Service, ServiceAddress, ServiceHealth,
-    ServiceNode, ServicesOfNode, Weights,
+    ServiceNode, ServicesOfNode, SmallMap, Weights,
 };
 pub use clone::CloneOrigin;
 pub use command::{
     Command, DecodeError, Deregister, KvCommand, KvOp, KvWrite, Outcome, Refusal, Register, Stamped,
 };
 pub use coordinates::NodeCoordinate;
+pub use cost::SMALL_ROWS_MAX;
 pub use entries::ConfigEntryCommand;
 pub use extra_fields::{Locality, ServicePort};
 pub use history::{HistoryEntry, HistoryEvent};
@@ -317,7 +319,7 @@ impl Store {
         self.tables.kv.delays.lasting()
     }
 
-    /// Counts the rows. Walks the whole catalog.
+    /// Counts the rows.
     pub fn counts(&self) -> Counts {
         let Tables {
             kv,
@@ -328,7 +330,7 @@ impl Store {
         Counts {
             nodes: catalog.nodes.len(),
             services: catalog.services.len(),
-            service_instances: catalog.nodes.values().map(|row| row.services.len()).sum(),
+            service_instances: catalog.lookups.instances,
             kv_entries: kv.entries.len(),
             sessions: sessions.rows.len(),
         }

@@ -4,7 +4,7 @@ use super::Status::{Differs, Missing, Ours, Same};
 /// Notes that apply to every endpoint.
 pub(super) const GENERAL: &[&str] = &[
     "Paths, methods, status codes, headers, bodies and error texts are those of a Consul 1.19 agent, but for the [details](#details) below. What [newer versions](#consul-by-version) add is there as well, with few exceptions.",
-    "There is no separate cache. A server answers `?cached` from its own state (`X-Cache: HIT`, `Age`), and a client asks a server (`MISS`).",
+    "A client answers `?cached` from its [agent cache](sizing.md#client-agents). A server answers it from its own state, always with `X-Cache: HIT`, and applies `Cache-Control` to every endpoint.",
     "`-ui` serves this project's own [web interface](web-interface.md) instead of Consul's, and `-ui-dir` the files of a folder, such as those of Consul's. Unknown paths below `assets/` are answered with 404 (Consul: the page).",
     "A `POST` like that of a form is refused with 403 if a [web page of another origin](security.md#who-can-attack-from-where) sends it.",
     "Requests beyond a [limit](limits.md) are refused at once with 429 or 503 and `Retry-After`.",

@@ -99,7 +99,7 @@ pub(crate) fn check(ask: impl Fn(&str, &str) -> (String, bool)) {
 pub(super) fn table(page: &mut String) {
     page.push_str(
         "\n## DNS\nCodes, flags, sections, sizes and settings (`dns_config`, `recursors`) are Consul's, but answers over UDP \
-         have at most 4 KiB. A client agent asks a server each time, and keeps no cache.\n\n",
+         have at most 4 KiB.\n\n",
     );
     for line in DETAILS {
         let _ = writeln!(page, "- {line}");

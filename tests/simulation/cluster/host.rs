@@ -182,6 +182,7 @@ impl Host {
         let start = self.starts.get();
         let seed = self.seed ^ (u64::from(self.number) << 32) ^ (start << 40);
         let env = Env {
+            threads: agent_env::Threads::default(),
             clock: Arc::new(self.clock.clone()),
             net: self.net(Process::Agent),
             disk: Arc::new(self.disk()),

@@ -154,7 +154,8 @@ impl Driver {
                 let _ = reply.send(answer);
             }
             Command::Joined { answer, reply } => {
-                let _ = reply.send(refusal(&answer).map_or_else(|| self.joined(answer), Err));
+                let joined = refusal(&answer).map_or_else(|| self.joined(answer), Err);
+                self.reply_when_visible(reply, joined);
             }
             _ => {}
         }

@@ -72,6 +72,7 @@ fn peer(port: u16) -> PeerNode {
 /// Starts a server and forms a cluster of it alone.
 async fn start(disk: Arc<dyn Disk>, options: Options) -> Consensus {
     let env = Env {
+        threads: agent_env::Threads::default(),
         clock: Arc::new(SystemClock),
         net: Arc::new(FakeNet::new(Server::Down, Duration::ZERO)),
         disk,

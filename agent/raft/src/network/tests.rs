@@ -91,6 +91,7 @@ async fn probe_is_not_replaced_by_a_request_at_another_position() {
 /// The connections of a leader to another server.
 fn peer(net: Arc<FakeNet>) -> Peer {
     let env = Env {
+        threads: agent_env::Threads::default(),
         clock: Arc::new(SystemClock),
         net,
         disk: Arc::new(MemoryDisk::new()),

@@ -9,7 +9,8 @@ const NO_UI_METRICS: &str =
     "the web interface shows no metrics: link a dashboard with ui_config.dashboard_url_templates";
 const NO_PUSH: &str =
     "this version sends no metrics: Prometheus reads them from /v1/agent/metrics?format=prometheus";
-const NO_CACHE: &str = "servers answer from memory, and clients keep no cache";
+const NO_CACHE_RATE: &str = "cached results are refreshed as soon as they change";
+const NO_STREAMING: &str = "clients always share identical blocking queries";
 const NO_SYSLOG: &str = "use log_file, or the journal";
 const NO_MANAGED_PROXIES: &str = "Consul has removed managed proxies: define a sidecar_service";
 const NO_UPDATE_CHECK: &str = "this version looks for no updates";
@@ -103,7 +104,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("build_date", Ignored(NOT_CONFIGURABLE)),
     ("ca_file", Renamed("tls.defaults.ca_file")),
     ("ca_path", Renamed("tls.defaults.ca_path")),
-    ("cache", Warned(NO_CACHE)),
+    ("cache", Warned(NO_CACHE_RATE)),
     ("cert_file", Renamed("tls.defaults.cert_file")),
     ("check", Used),
     ("check_deregister_interval_min", Ignored(NOT_CONFIGURABLE)),
@@ -141,7 +142,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("discovery_max_stale", Used),
     ("dns_config.a_record_limit", Used),
     ("dns_config.allow_stale", Used),
-    ("dns_config.cache_max_age", Warned(NO_CACHE)),
+    ("dns_config.cache_max_age", Used),
     ("dns_config.disable_compression", Used),
     ("dns_config.enable_additional_node_meta_txt", Used),
     ("dns_config.enable_truncate", Used),
@@ -157,7 +158,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("dns_config.soa.refresh", Used),
     ("dns_config.soa.retry", Used),
     ("dns_config.udp_answer_limit", Used),
-    ("dns_config.use_cache", Warned(NO_CACHE)),
+    ("dns_config.use_cache", Used),
     ("domain", Used),
     ("enable_acl_replication", Renamed("acl.enable_token_replication")),
     ("enable_agent_tls_for_checks", Warned(UNSUPPORTED)),
@@ -227,6 +228,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("performance.grpc_keepalive_timeout", Warned(NO_GRPC)),
     ("performance.leave_drain_time", Used),
     ("performance.raft_multiplier", Used),
+    ("performance.request_threads", Used),
     ("performance.rpc_hold_timeout", Used),
     ("pid_file", Used),
     ("ports.dns", Used),
@@ -281,7 +283,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("retry_max", Used),
     ("retry_max_wan", Used),
     ("revision", Ignored(NOT_CONFIGURABLE)),
-    ("rpc", Warned(NO_CACHE)),
+    ("rpc", Warned(NO_STREAMING)),
     ("segment", Warned(ENTERPRISE)),
     ("segment_limit", Ignored(NOT_CONFIGURABLE)),
     ("segment_name_limit", Ignored(NOT_CONFIGURABLE)),
@@ -379,7 +381,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("ui_content_path", Renamed("ui_config.content_path")),
     ("ui_dir", Renamed("ui_config.dir")),
     ("unix_sockets", Refused(NO_FILTER)),
-    ("use_streaming_backend", Warned(NO_CACHE)),
+    ("use_streaming_backend", Warned(NO_STREAMING)),
     ("verify_incoming", Renamed("tls.defaults.verify_incoming")),
     ("verify_incoming_https", Renamed("tls.https.verify_incoming")),
     ("verify_incoming_rpc", Renamed("tls.internal_rpc.verify_incoming")),

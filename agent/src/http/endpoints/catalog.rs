@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::ready;
 
-use crate::http::blocking::{Headers, check_scope, read_and_render};
+use crate::http::blocking::{Headers, check_scope};
 use crate::http::error::Error;
 use crate::http::json;
 use crate::http::near_sort::NearSort;
+use crate::http::render::{Shape, View, read_and_render};
 use crate::http::request::{Params, Request};
 use crate::http::response::Response;
 use crate::http::result_filter::ResultFilter;
@@ -41,7 +42,15 @@ pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFut
         let meta = node_meta(&params);
         (Query::Nodes { meta }, filter)
     });
-    read_and_render(server, params, parsed, show_nodes)
+    read_and_render(
+        server,
+        params,
+        parsed,
+        View {
+            shared_as: Some(Shape::Nodes),
+            render: show_nodes,
+        },
+    )
 }
 
 fn show_nodes<A: Api>(
@@ -57,7 +66,7 @@ fn show_nodes<A: Api>(
         };
         let near = NearSort::from_params(server, &params).await?;
         near.sort(&mut nodes, |node| &node.node);
-        Ok(headers.add_to(server.json(&params, &filter.apply(&nodes))))
+        Ok(headers.add_to(server.list(&params, filter, nodes, |node, out| out.push(node))))
     })
 }
 
@@ -72,7 +81,15 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
         };
         (query, filter)
     });
-    read_and_render(server, params, parsed, show_services)
+    read_and_render(
+        server,
+        params,
+        parsed,
+        View {
+            shared_as: Some(Shape::ServiceNames),
+            render: show_services,
+        },
+    )
 }
 
 fn show_services<A: Api>(
@@ -159,7 +176,15 @@ fn instances<A: Api>(
         let query = query(named(name, "Missing service name")?, tags(&params));
         Ok((with_central_config(&params, query), filter))
     });
-    read_and_render(server, params, parsed, show_instances)
+    read_and_render(
+        server,
+        params,
+        parsed,
+        View {
+            shared_as: Some(Shape::Instances),
+            render: show_instances,
+        },
+    )
 }
 
 fn show_instances<A: Api>(
@@ -181,9 +206,11 @@ fn show_instances<A: Api>(
         let near = NearSort::from_params(server, &params).await?;
         near.sort(&mut found, |entry| &entry.node.node);
         let meta = node_meta(&params);
-        let found = found.iter().filter(|entry| has_meta(&entry.node, &meta));
-        let found = filter.apply(found.map(CatalogService::of));
-        Ok(headers.add_to(server.json(&params, &found)))
+        found.retain(|entry| has_meta(&entry.node, &meta));
+        let response = server.list(&params, filter, found, |entry, out| {
+            out.push(&CatalogService::of(entry))
+        });
+        Ok(headers.add_to(response))
     })
 }
 
@@ -236,7 +263,15 @@ fn services_of<A: Api>(
         let query = with_central_config(&params, Query::NodeServices { node });
         Ok((query, (filter, show)))
     });
-    read_and_render(server, params, parsed, show_services_of)
+    read_and_render(
+        server,
+        params,
+        parsed,
+        View {
+            shared_as: None,
+            render: show_services_of,
+        },
+    )
 }
 
 fn show_services_of<A: Api>(

@@ -1,18 +1,16 @@
 //! `/v1/health/`
 
-use std::sync::Arc;
-
 use super::catalog::{
     count_query, has_meta, named, node_meta, tags, unexpected, with_central_config,
 };
-use crate::http::blocking::{Headers, read_and_render};
+use crate::http::blocking::Headers;
 use crate::http::error::Error;
 use crate::http::near_sort::NearSort;
+use crate::http::render::{Shape, View, read_and_render};
 use crate::http::request::{Params, Request};
-use crate::http::response_cache::ResponseCache;
 use crate::http::result_filter::ResultFilter;
 use crate::http::server::ResponseFuture;
-use crate::http::views::{HealthView, checks};
+use crate::http::views::{CheckView, HealthView};
 use crate::http::{Api, Server};
 use agent_state::filter::schema;
 use agent_state::{Answer, Query};
@@ -70,7 +68,15 @@ fn list<A: Api>(
 ) -> ResponseFuture<'_> {
     let parsed =
         query.and_then(|query| Ok((query, ResultFilter::from_params(&params, &schema::CHECK)?)));
-    read_and_render(server, params, parsed, show_checks)
+    read_and_render(
+        server,
+        params,
+        parsed,
+        View {
+            shared_as: Some(Shape::Checks),
+            render: show_checks,
+        },
+    )
 }
 
 fn show_checks<A: Api>(
@@ -86,7 +92,11 @@ fn show_checks<A: Api>(
         };
         let near = NearSort::from_params(server, &params).await?;
         near.sort(&mut found, |check| &check.node);
-        Ok(headers.add_to(server.json(&params, &filter.apply(checks(&found)))))
+        Ok(
+            headers.add_to(server.list(&params, filter, found, |check, out| {
+                out.push(&CheckView::of(check))
+            })),
+        )
     })
 }
 
@@ -148,17 +158,23 @@ fn instances<A: Api>(
     let parsed = named(name, "Missing service name").and_then(|service| {
         let filter = ResultFilter::from_params(&params, &schema::SERVICE_HEALTH)?;
         let query = query(service, tags(&params), params.switch("passing")?);
-        let shares = params.non_empty("index").is_some() && filter.matches_all();
-        let cache = shares.then(|| server.response_cache());
-        Ok((with_central_config(&params, query), (filter, cache)))
+        Ok((with_central_config(&params, query), filter))
     });
-    read_and_render(server, params, parsed, show_instances)
+    read_and_render(
+        server,
+        params,
+        parsed,
+        View {
+            shared_as: Some(Shape::Health),
+            render: show_instances,
+        },
+    )
 }
 
 fn show_instances<A: Api>(
     server: &Server<A>,
     params: Params,
-    (filter, cache): (ResultFilter, Option<Arc<ResponseCache>>),
+    filter: ResultFilter,
     answer: Answer,
     headers: Headers,
 ) -> ResponseFuture<'_> {
@@ -176,14 +192,9 @@ fn show_instances<A: Api>(
         if !meta.is_empty() {
             found.retain(|entry| has_meta(&entry.node, &meta));
         }
-        let make = |found: &[_]| {
-            let shown = filter.apply(found.iter().map(HealthView::of));
-            server.json(&params, &shown)
-        };
-        let response = match cache {
-            Some(cache) => cache.get_or_render(found, server.is_pretty(&params), make),
-            None => make(&found),
-        };
+        let response = server.list(&params, filter, found, |entry, out| {
+            out.push(&HealthView::of(entry))
+        });
         Ok(headers.add_to(response))
     })
 }

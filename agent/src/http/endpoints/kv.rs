@@ -5,10 +5,13 @@ use futures::future::{BoxFuture, Either, ready};
 use hyper::StatusCode;
 use uuid::Uuid;
 
-use crate::http::blocking::{check_scope, read};
+use crate::http::blocking::{Headers, check_scope, read};
 use crate::http::error::Error;
-use crate::http::request::Request;
+use crate::http::render::{Shape, View, read_and_render};
+use crate::http::request::{Params, Request};
 use crate::http::response::{Body, Response, Value, empty};
+use crate::http::result_filter::ResultFilter;
+use crate::http::server::ResponseFuture;
 use crate::http::{Api, Server, key_names};
 use agent_state::{Answer, Command, KvCommand, KvEntry, KvOp, KvWrite, Outcome, Query};
 
@@ -25,7 +28,8 @@ pub(crate) fn handle<A: Api>(
             Some(problem) => Box::pin(put_questionable(server, request, key, problem)),
         },
         "DELETE" => Box::pin(delete(server, request, key)),
-        _ if request.params.has("keys") => Box::pin(keys(server, request, key)),
+        _ if request.params.has("keys") => keys(server, request.params, key),
+        _ if request.params.has("recurse") => entries(server, request.params, key),
         _ => return Either::Left(get(server, request, key)),
     };
     Either::Right(boxed)
@@ -36,13 +40,9 @@ fn get<A: Api>(
     request: Request,
     key: String,
 ) -> impl Future<Output = Result<Response, Error>> + Send {
-    let recursive = request.params.has("recurse");
-    let query = match (recursive, named(key)) {
-        (true, key) => Query::KvList {
-            prefix: key.unwrap_or_default(),
-        },
-        (false, Ok(key)) => Query::KvGet { key },
-        (false, Err(error)) => return Either::Right(ready(Err(error))),
+    let query = match named(key) {
+        Ok(key) => Query::KvGet { key },
+        Err(error) => return Either::Right(ready(Err(error))),
     };
     let found = read(server, &request.params, query);
     Either::Left(found.map(move |found| {
@@ -51,7 +51,6 @@ fn get<A: Api>(
         let response = match answer {
             Answer::Kv(Some(entry)) if params.has("raw") => raw(&entry),
             Answer::Kv(Some(entry)) => server.json(params, &[entry]),
-            Answer::KvList(entries) if !entries.is_empty() => server.json(params, &entries),
             _ => empty(StatusCode::NOT_FOUND),
         };
         Ok(headers.add_to(response))
@@ -67,12 +66,16 @@ fn raw(entry: &KvEntry) -> Response {
     response
 }
 
-async fn keys<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    prefix: String,
-) -> Result<Response, Error> {
-    let params = &request.params;
+fn entries<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
+    let prefix = named(prefix).unwrap_or_default();
+    let view = View {
+        shared_as: Some(Shape::Entries),
+        render: show_list,
+    };
+    read_and_render(server, params, Ok((Query::KvList { prefix }, false)), view)
+}
+
+fn keys<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
     // The misspelling is older than the word, and clients still send it.
     let separator = params.get("separator").or(params.get("seperator"));
     let at_root = prefix.is_empty();
@@ -80,12 +83,31 @@ async fn keys<A: Api>(
         prefix,
         separator: separator.unwrap_or_default().to_owned(),
     };
-    let (answer, headers) = read(server, params, query).await?;
+    let view = View {
+        shared_as: Some(Shape::Keys),
+        render: show_list,
+    };
+    read_and_render(server, params, Ok((query, at_root)), view)
+}
+
+fn show_list<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    may_be_empty: bool,
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let all = ResultFilter::default();
     let response = match answer {
-        Answer::Keys(keys) if at_root || !keys.is_empty() => server.json(params, &keys),
+        Answer::KvList(entries) if !entries.is_empty() => {
+            server.list(&params, all, entries, |entry, out| out.push(entry))
+        }
+        Answer::Keys(keys) if may_be_empty || !keys.is_empty() => {
+            server.list(&params, all, keys, |key, out| out.push(key))
+        }
         _ => empty(StatusCode::NOT_FOUND),
     };
-    Ok(headers.add_to(response))
+    Box::pin(ready(Ok(headers.add_to(response))))
 }
 
 /// Writes a key that Consul refuses since 1.22. The response says so in the header that its client shows as a warning.

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::catalog::unexpected;
 use crate::http::blocking::{
-    BodyMeta, Headers, check_scope, effective, headers, read, read_now, reply_now,
+    BodyMeta, Headers, Read, check_scope, effective, read, read_now, translated,
 };
 use crate::http::error::Error;
 use crate::http::json;
@@ -19,9 +19,8 @@ use crate::http::request::{Params, Request};
 use crate::http::response::{Response, empty};
 use crate::http::views::{HealthView, with_nulls};
 use crate::http::{Api, Server};
-use crate::node::{self, Consistency, Reply};
+use crate::node;
 use crate::prepared;
-use crate::translate;
 use agent_acl::HIDDEN_SECRET;
 use agent_state::{
     Answer, Command, Outcome, PreparedQuery, PreparedQueryCommand, Query, QueryDns, QueryFailover,
@@ -254,12 +253,8 @@ async fn search<A: Api>(
     query: &PreparedQuery,
 ) -> Result<(Vec<ServiceHealth>, (Headers, BodyMeta)), Error> {
     let search = prepared::health_query(query, params.is_set("connect"));
-    let (mut reply, consistency) = reply_now(server, params, search).await?;
-    let meta = meta_of(&reply, consistency);
-    if server.is_remote_datacenter() && server.settings().translate_wan_addrs {
-        translate::to_wan(&mut reply.answer);
-    }
-    let Answer::ServiceHealth(mut found) = reply.answer else {
+    let (answer, meta) = read_with_meta(server, params, &search).await?;
+    let Answer::ServiceHealth(mut found) = answer else {
         return Err(unexpected());
     };
     found.retain(|entry| prepared::matches(query, entry));
@@ -267,12 +262,18 @@ async fn search<A: Api>(
     Ok((found, meta))
 }
 
-/// The headers for a reply, and what the body repeats of them.
-fn meta_of(reply: &Reply, consistency: Consistency) -> (Headers, BodyMeta) {
-    (
-        headers(reply, consistency, None).unfiltered(),
-        BodyMeta::of(reply, effective(consistency)),
-    )
+/// Reads without blocking. Also returns the headers, and what the body repeats of them.
+async fn read_with_meta<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    query: &Query,
+) -> Result<(Answer, (Headers, BodyMeta)), Error> {
+    let read = Read::for_prepared_query(server, params)?;
+    let found = read.find(server, query).await?;
+    let headers = read.headers(server, &found, found.index(query));
+    let reply = found.reply(query).await;
+    let meta = BodyMeta::of(&reply, effective(read.consistency()));
+    Ok((translated(server, reply.answer), (headers, meta)))
 }
 
 /// The datacenters for failover.
@@ -330,9 +331,8 @@ async fn rendered<A: Api>(
     let find = Query::PreparedQuery {
         id_or_name: name.to_owned(),
     };
-    let (reply, consistency) = reply_now(server, &request.params, find).await?;
-    let meta = meta_of(&reply, consistency);
-    let Answer::PreparedQuery(Some(query)) = reply.answer else {
+    let (answer, meta) = read_with_meta(server, &request.params, &find).await?;
+    let Answer::PreparedQuery(Some(query)) = answer else {
         return Err(not_found());
     };
     let query = prepared::render(&query, name).map_err(Error::internal)?;

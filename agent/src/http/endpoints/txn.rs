@@ -37,6 +37,7 @@ pub(crate) async fn handle<A: Api>(
     let value_max = settings.kv_max_value_size;
     let limit = settings.txn_max_req_len.max(value_max);
     let body = request.body(limit, Some("txn_max_req_len")).await?;
+    let body = crate::http::request::ready_to_decode(body).await;
     let bodies: Vec<OpBody> = json::parse(&body)
         .map_err(|reason| Error::bad_request(format!("Failed to parse body: {reason}")))?;
     let ops = read_ops(bodies, value_max)?;
@@ -420,8 +421,8 @@ impl NodeOpBody {
             node: node.node,
             address: node.address,
             datacenter: datacenter.to_owned(),
-            tagged_addresses: node.taggedaddresses,
-            meta: node.meta,
+            tagged_addresses: node.taggedaddresses.into(),
+            meta: node.meta.into(),
             create_index: 0,
             modify_index: 0,
         });

@@ -1,37 +1,45 @@
 //! `/v1/internal/ui/`: the endpoints of Consul's web UI, and `cluster`, which Consul does not have.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures::future::ready;
 use hyper::StatusCode;
 use serde::Serialize;
 
 use super::catalog::{named, unexpected};
-use crate::http::blocking::{Headers, read_and_render, read_now};
+use crate::http::blocking::Headers;
 use crate::http::error::Error;
+use crate::http::render::{Shape, View, read_and_render};
 use crate::http::request::{Params, Request};
 use crate::http::response::empty;
 use crate::http::result_filter::ResultFilter;
 use crate::http::server::ResponseFuture;
-use crate::http::views::{HealthView, NodeInfoView};
+use crate::http::views::NodeInfoView;
 use crate::http::{Api, Server};
-use agent_state::entries::gateways::{API, INGRESS, TERMINATING};
 use agent_state::filter::schema;
-use agent_state::{Answer, CheckStatus, NodeInfo, Query, ServiceHealth};
+use agent_state::{Answer, CheckStatus, NodeInfo, Query};
 
 pub(crate) mod cluster;
 mod problems;
+pub(crate) mod services;
 mod summary;
 pub(crate) mod topology;
 
-use summary::{Summary, summaries};
-
-/// `GET /v1/internal/ui/nodes`: all nodes with their services and checks.
+/// `GET /v1/internal/ui/nodes`: all nodes with their services and checks. With `?summary`, which Consul does not have,
+/// without those of services.
 pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
     let params = request.params;
     let parsed = ResultFilter::from_params(&params, &schema::NODE_INFO)
         .map(|filter| (Query::NodeInfos { node: None }, filter));
-    read_and_render(server, params, parsed, show_nodes)
+    read_and_render(
+        server,
+        params,
+        parsed,
+        View {
+            shared_as: None,
+            render: show_nodes,
+        },
+    )
 }
 
 fn show_nodes<A: Api>(
@@ -43,8 +51,19 @@ fn show_nodes<A: Api>(
 ) -> ResponseFuture<'_> {
     let shown = infos(answer).map(|infos| {
         let versions = versions(server);
-        let shown = infos.iter().map(|info| view(info, &versions));
-        headers.add_to(server.json(&params, &filter.apply(shown)))
+        let response = match params.has("summary") {
+            false => server.list(&params, filter, infos, move |info, out| {
+                out.push(&view(info, &versions))
+            }),
+            // The filter applies to the whole node.
+            true => server.list(&params, ResultFilter::default(), infos, move |info, out| {
+                let whole = view(info, &versions);
+                if filter.matches(&whole) {
+                    out.push(&whole.summary());
+                }
+            }),
+        };
+        headers.add_to(response)
     });
     Box::pin(ready(shown))
 }
@@ -57,7 +76,15 @@ pub(crate) fn node<A: Api>(
 ) -> ResponseFuture<'_> {
     let parsed =
         named(name, "Missing node name").map(|node| (Query::NodeInfos { node: Some(node) }, ()));
-    read_and_render(server, request.params, parsed, show_node)
+    read_and_render(
+        server,
+        request.params,
+        parsed,
+        View {
+            shared_as: None,
+            render: show_node,
+        },
+    )
 }
 
 fn show_node<A: Api>(
@@ -101,90 +128,18 @@ fn view<'a>(info: &'a NodeInfo, versions: &BTreeMap<String, String>) -> NodeInfo
     NodeInfoView::of(info, version.map(String::as_str))
 }
 
-/// `GET /v1/internal/ui/services`: a summary of each service. The filter applies to instances.
-pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
-    let params = request.params;
-    let parsed = ResultFilter::from_params(&params, &schema::SERVICE_HEALTH)
-        .map(|filter| (Query::NodeInfos { node: None }, filter));
-    read_and_render(server, params, parsed, show_services)
-}
-
-fn show_services<A: Api>(
-    server: &Server<A>,
-    params: Params,
-    filter: ResultFilter,
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    Box::pin(async move {
-        let infos = infos(answer)?;
-        let instances: Vec<_> = infos.iter().flat_map(instances).collect();
-        let instances = instances
-            .iter()
-            .filter(|one| filter.matches_all() || filter.matches(&HealthView::of(one)));
-        let mut services = summaries(instances);
-        let mut behind_gateway = BTreeSet::new();
-        let is_gateway =
-            |summary: &&Summary<'_>| [API, INGRESS, TERMINATING].contains(&summary.kind);
-        let gateways = services.values().filter(is_gateway);
-        let gateways: Vec<_> = gateways.map(|summary| summary.name.to_owned()).collect();
-        for gateway in gateways {
-            let query = Query::GatewayServices {
-                gateway: gateway.clone(),
-            };
-            let Answer::GatewayServices(linked) = read_now(server, &params, query).await? else {
-                return Err(unexpected());
-            };
-            if let Some(summary) = services.get_mut(gateway.as_str()) {
-                summary.gateway_config.associated_service_count = linked.len();
-            }
-            behind_gateway.extend(linked.into_iter().map(|one| one.service));
-        }
-        let shown = services.values().map(|summary| ServiceEntry {
-            summary,
-            connected_with_proxy: summary.has_proxy,
-            connected_with_gateway: summary.instance_count > 0
-                && behind_gateway.contains(summary.name),
-        });
-        let shown: Vec<_> = shown.collect();
-        Ok(headers.add_to(server.json(&params, &shown)))
-    })
-}
-
-/// An entry of `/v1/internal/ui/services`.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ServiceEntry<'a> {
-    #[serde(flatten)]
-    summary: &'a Summary<'a>,
-    connected_with_proxy: bool,
-    connected_with_gateway: bool,
-}
-
-/// A node's service instances, each with its own and the node's checks.
-fn instances(info: &NodeInfo) -> impl Iterator<Item = ServiceHealth> {
-    // A node may have thousands of services.
-    let mut by_service: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-    for check in &info.checks {
-        let checks = by_service.entry(&check.service_id).or_default();
-        checks.push(check.clone());
-    }
-    let of_node = by_service.remove("").unwrap_or_default();
-    info.services.iter().map(move |service| {
-        let own = by_service.get(service.id.as_str());
-        let checks = of_node.iter().chain(own.into_iter().flatten());
-        ServiceHealth {
-            node: info.node.clone(),
-            service: service.clone(),
-            checks: checks.cloned().collect(),
-        }
-    })
-}
-
 /// `GET /v1/internal/ui/catalog-overview`: counts nodes, instances and checks by status.
 pub(crate) fn overview<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
     let parsed = Ok((Query::NodeInfos { node: None }, ()));
-    read_and_render(server, request.params, parsed, show_overview)
+    read_and_render(
+        server,
+        request.params,
+        parsed,
+        View {
+            shared_as: Some(Shape::Overview),
+            render: show_overview,
+        },
+    )
 }
 
 fn show_overview<A: Api>(
@@ -225,11 +180,13 @@ impl<'a> Overview<'a> {
         let mut nodes = Health::default();
         let (mut services, mut checks) = (BTreeMap::new(), BTreeMap::new());
         for info in infos {
-            let worst = |id: &str| {
-                let own = info.checks.iter().filter(|check| check.service_id == id);
-                own.map(|check| check.status)
-                    .max_by_key(|status| badness(*status))
-            };
+            // A node may have thousands of services.
+            let mut by_service: BTreeMap<&str, CheckStatus> = BTreeMap::new();
+            for check in &info.checks {
+                let worst = by_service.entry(&check.service_id).or_insert(check.status);
+                *worst = check.status.max(*worst);
+            }
+            let worst = |id: &str| by_service.get(id).copied();
             nodes.add(worst("").unwrap_or(CheckStatus::Passing));
             for service in &info.services {
                 let status = worst(&service.id).unwrap_or(CheckStatus::Passing);
@@ -266,13 +223,5 @@ impl<'a> Health<'a> {
             CheckStatus::Warning => self.warning += 1,
             CheckStatus::Critical => self.critical += 1,
         }
-    }
-}
-
-fn badness(status: CheckStatus) -> u8 {
-    match status {
-        CheckStatus::Passing => 0,
-        CheckStatus::Warning => 1,
-        CheckStatus::Critical => 2,
     }
 }

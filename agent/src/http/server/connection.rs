@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::gzip;
 use super::http1::{Framing, Http1Stream, RequestHead, Unread, chunk, encode};
 use crate::connection_limit::ConnectionPermit;
+use crate::http::list::List;
 use crate::http::request::BODY_TIMEOUT;
 use crate::http::response::{self, Body, Response};
 use crate::http::{Api, Server};
@@ -112,7 +113,7 @@ async fn requests<A: Api>(
             return Ok(());
         };
         if gzip && gzip::is_worth_it(&response) {
-            response = Box::pin(gzip::compress(response, server.has_threads())).await;
+            response = Box::pin(gzip::compress(response)).await;
         } else if !gzip && gzip::is_packed(&response) {
             gzip::unpack_body(&mut response);
         }
@@ -124,6 +125,7 @@ async fn requests<A: Api>(
             without_body,
         };
         send(server, http1, response, framing).await?;
+        agent_env::leave_pool().await;
         if !framing.keep_alive {
             return linger(http1).await;
         }
@@ -152,7 +154,7 @@ fn answer<A: Api>(
 }
 
 fn is_stream(response: &Response) -> bool {
-    matches!(response.body, Body::Stream(_))
+    !matches!(response.body, Body::Whole(_))
 }
 
 fn send<A: Api>(
@@ -163,25 +165,62 @@ fn send<A: Api>(
 ) -> impl Future<Output = io::Result<()>> + Send {
     let body = match &response.body {
         Body::Whole(bytes) => bytes.len(),
-        Body::Stream(_) => 0,
+        Body::List(_) | Body::Stream(_) => 0,
     };
     let mut out = Vec::with_capacity(HEAD_BYTES + body);
     let more = &server.settings().response_headers;
     with_date(server.unix_ms(), |date| {
         encode(&response, framing, date, more, &mut out);
     });
-    let stream = match response.body {
-        Body::Stream(stream) if !framing.without_body => Some(stream),
+    let compressed = gzip::is_packed(&response);
+    let rest: Option<BoxFuture<'_, _>> = match response.body {
+        Body::List(list) if !framing.without_body => {
+            Some(Box::pin(send_list(http1, list, compressed, framing)))
+        }
+        Body::Stream(stream) if !framing.without_body => {
+            Some(Box::pin(send_stream(http1, stream, framing)))
+        }
         _ => None,
     };
     async move {
-        http1.write(&out).await?;
-        drop(out);
-        match stream {
-            Some(stream) => Box::pin(send_stream(http1, stream, framing)).await,
+        http1.write_in_time(out).await?;
+        match rest {
+            Some(rest) => rest.await,
             None => Ok(()),
         }
     }
+}
+
+async fn send_list(
+    http1: &Http1Stream,
+    list: Arc<List>,
+    compressed: bool,
+    framing: Framing,
+) -> io::Result<()> {
+    if compressed {
+        http1.write_in_time(chunk(framing, &gzip::START)).await?;
+    }
+    let (mut next, mut checksum) = (Some(0), flate2::Crc::new());
+    while let Some(first) = next {
+        agent_env::move_to_pool().await;
+        let framed = {
+            let piece = list.piece(first, compressed);
+            checksum.combine(&piece.checksum);
+            next = piece.next;
+            chunk(framing, &piece.bytes)
+        };
+        http1.write_in_time(framed).await?;
+    }
+    // Here, because it may hold the last reference to many rows.
+    agent_env::move_to_pool().await;
+    drop(list);
+    let mut end = if compressed {
+        chunk(framing, &gzip::end(&checksum))
+    } else {
+        Vec::new()
+    };
+    end.extend(chunk(framing, b""));
+    http1.write_in_time(end).await
 }
 
 async fn send_stream(
@@ -198,8 +237,8 @@ async fn send_stream(
         match next {
             // An empty chunk would be taken for the end.
             Some(bytes) if bytes.is_empty() => {}
-            Some(bytes) => http1.write(&chunk(framing, &bytes)).await?,
-            None => return http1.write(&chunk(framing, b"")).await,
+            Some(bytes) => http1.write_in_time(chunk(framing, &bytes)).await?,
+            None => return http1.write_in_time(chunk(framing, b"")).await,
         }
     }
 }

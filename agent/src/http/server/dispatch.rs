@@ -254,7 +254,7 @@ impl<A: Api> Server<A> {
         match route {
             Ui::Nodes => ui::nodes(self, request),
             Ui::Node => ui::node(self, request, rest),
-            Ui::Services => ui::services(self, request),
+            Ui::Services => ui::services::services(self, request),
             Ui::Overview => ui::overview(self, request),
             Ui::Cluster => boxed!(ui::cluster::cluster(self, &request).await),
             Ui::Topology => ui::topology::topology(self, request, rest),

@@ -3,17 +3,20 @@
 use std::io::{Read as _, Write as _};
 
 use bytes::Bytes;
-use flate2::Compression;
 use flate2::read::GzDecoder;
-use flate2::write::GzEncoder;
+use flate2::write::{DeflateEncoder, GzEncoder};
+use flate2::{Compression, Crc};
 
 use crate::http::response::{Body, Response, Value};
 
 /// Minimum size of a body to compress, in bytes. A smaller one fits into one packet anyway. Consul's value.
 const MIN_BYTES: usize = 1400;
 
-/// Size in bytes above which a body is compressed on another thread.
-const OFF_LOOP_BYTES: usize = 64 << 10;
+/// Size in bytes above which a body is compressed on the pool.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
+/// The start of a gzip file without name and time (RFC 1952).
+pub(crate) const START: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 
 /// Whether `Accept-Encoding` contains gzip with a weight above 0.
 pub(crate) fn accepts(field: &[u8]) -> bool {
@@ -29,7 +32,11 @@ pub(crate) fn accepts(field: &[u8]) -> bool {
 
 /// Whether a response is large enough, and not compressed already.
 pub(crate) fn is_worth_it(response: &Response) -> bool {
-    let large = matches!(&response.body, Body::Whole(bytes) if bytes.len() >= MIN_BYTES);
+    let large = match &response.body {
+        Body::Whole(bytes) => bytes.len() >= MIN_BYTES,
+        Body::List(_) => true,
+        Body::Stream(_) => false,
+    };
     let headers = &response.headers;
     large
         && !headers.iter().any(|(name, _)| *name == "Content-Encoding")
@@ -44,23 +51,39 @@ pub(crate) fn is_worth_it(response: &Response) -> bool {
         })
 }
 
-/// Compresses the body of a response. `threads` allows to use another thread.
-pub(crate) async fn compress(mut response: Response, threads: bool) -> Response {
-    let Body::Whole(bytes) = &response.body else {
-        return response;
-    };
-    let bytes = bytes.clone();
-    let packed = match threads && bytes.len() > OFF_LOOP_BYTES {
-        true => tokio::task::spawn_blocking(move || pack(&bytes)).await.ok(),
-        false => Some(pack(&bytes)),
-    };
-    // Without a thread it goes out as it is.
-    if let Some(packed) = packed {
-        response.body = Body::Whole(packed);
-        response.set("Content-Encoding", Value::Static("gzip"));
+/// Compresses the body of a response. That of a list is compressed while it is sent.
+pub(crate) async fn compress(mut response: Response) -> Response {
+    if let Body::Whole(bytes) = &mut response.body {
+        if bytes.len() > SMALL_BYTES_MAX {
+            agent_env::move_to_pool().await;
+        }
+        *bytes = pack(bytes);
     }
+    response.set("Content-Encoding", Value::Static("gzip"));
     response.set("Vary", Value::Static("Accept-Encoding"));
     response
+}
+
+/// Compresses a part of a file by itself, so that any reader can send it between [`START`] and [`end`]. A reader then
+/// needs no compressor, which takes 300 KB.
+pub(crate) fn compress_piece(bytes: &[u8]) -> (Bytes, Crc) {
+    let mut encoder = DeflateEncoder::new(Vec::with_capacity(bytes.len() / 8), Compression::fast());
+    // A flush ends at the boundary of a byte, without ending the file.
+    let written = encoder.write_all(bytes).and_then(|()| encoder.flush());
+    written.expect("a vector takes every byte");
+    let mut checksum = Crc::new();
+    checksum.update(bytes);
+    (Bytes::copy_from_slice(encoder.get_ref()), checksum)
+}
+
+/// The end of a gzip file whose content has this checksum: an empty last block, the checksum and the length.
+pub(crate) fn end(checksum: &Crc) -> Vec<u8> {
+    [
+        &[3, 0][..],
+        &checksum.sum().to_le_bytes(),
+        &checksum.amount().to_le_bytes(),
+    ]
+    .concat()
 }
 
 fn pack(bytes: &[u8]) -> Bytes {

@@ -12,10 +12,12 @@ use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
 use hyper::StatusCode;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+use tokio::time::{Sleep, sleep};
 use tokio_util::io::poll_read_buf;
 
 use agent_env::BoxStream;
@@ -33,6 +35,9 @@ const READ_BYTES: usize = 64 * 1024;
 
 /// Maximum capacity of the buffer that an idle connection keeps, in bytes: about one small request.
 const IDLE_BUFFER_BYTES: usize = 512;
+
+/// Time for which a client may read nothing of a response.
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 
@@ -194,9 +199,29 @@ impl Http1Stream {
         }
     }
 
-    /// Writes all bytes.
-    pub(crate) async fn write(&self, mut bytes: &[u8]) -> io::Result<()> {
-        poll_fn(|context| self.lock().poll_write(context, &mut bytes)).await
+    /// Writes all bytes. Fails if the client takes none for [`WRITE_TIMEOUT`], because a response holds memory.
+    pub(crate) fn write_in_time(
+        &self,
+        bytes: Vec<u8>,
+    ) -> impl Future<Output = io::Result<()>> + Send {
+        let mut written = 0;
+        // Only for a client that is slow.
+        let mut timer: Option<Pin<Box<Sleep>>> = None;
+        poll_fn(move |context| {
+            let mut rest = &bytes[written..];
+            let before = rest.len();
+            let result = self.lock().poll_write(context, &mut rest);
+            if result.is_ready() {
+                return result;
+            }
+            written += before - rest.len();
+            timer.take_if(|_| rest.len() < before);
+            let timer = timer.get_or_insert_with(|| Box::pin(sleep(WRITE_TIMEOUT)));
+            timer
+                .as_mut()
+                .poll(context)
+                .map(|()| Err(io::ErrorKind::TimedOut.into()))
+        })
     }
 
     /// Closes the connection for writing.
@@ -339,7 +364,6 @@ impl Inner {
     }
 
     fn poll_write(&mut self, context: &mut Context<'_>, bytes: &mut &[u8]) -> Poll<io::Result<()>> {
-        let any = !bytes.is_empty();
         while !bytes.is_empty() {
             let written = ready!(Pin::new(&mut self.stream).poll_write(context, bytes))?;
             if written == 0 {
@@ -347,10 +371,8 @@ impl Inner {
             }
             *bytes = &bytes[written..];
         }
-        if any {
-            ready!(Pin::new(&mut self.stream).poll_flush(context))?;
-        }
-        Poll::Ready(Ok(()))
+        // Also without bytes: TLS may still hold those of the last call.
+        Pin::new(&mut self.stream).poll_flush(context)
     }
 
     /// Removes consumed input from the buffer.

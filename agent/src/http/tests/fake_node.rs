@@ -1,6 +1,7 @@
 //! The fake node's side of the API.
 
 use super::*;
+use crate::node::{CacheControl, Found};
 
 impl Api for Arc<FakeNode> {
     fn with_token(&self, _: &str) -> Self {
@@ -86,22 +87,27 @@ impl Api for Arc<FakeNode> {
     }
 
     async fn read(&self, query: Query, options: ReadOptions) -> Result<Reply, NodeError> {
+        Ok(self.find(&query, &options, None).await?.reply_here(&query))
+    }
+
+    async fn find<'a>(
+        &'a self,
+        query: &'a Query,
+        options: &'a ReadOptions,
+        _: Option<CacheControl>,
+    ) -> Result<Found, NodeError> {
         self.led()?;
         let holder = self.holder.lock().unwrap().clone()?;
         if options.min_index > 0 {
-            let changed = self.shared.changed(&query, options.min_index);
+            let changed = self.shared.changed(query, options.min_index);
             let _ = tokio::time::timeout(options.wait, changed).await;
         }
-        let store = self.shared.load();
-        let mut answer = store.query(&query);
-        let filtered = holder.is_some_and(|holder| holder.filter(&query, &mut answer));
-        Ok(Reply {
-            answer,
-            index: store.index_of(&query),
-            known_leader: true,
-            last_contact: Duration::from_millis(7),
-            filtered,
-        })
+        Ok(Found::in_state(
+            self.shared.load(),
+            holder,
+            true,
+            Duration::from_millis(7),
+        ))
     }
 
     fn members(&self) -> Vec<Arc<Member>> {

@@ -114,7 +114,7 @@ fn a_new_member_keeps_the_metadata_that_its_agent_has_written() {
             id: Some(members[0].id),
             node: "N1".to_owned(),
             address: "127.0.0.1".to_owned(),
-            meta: meta.clone(),
+            meta: meta.clone().into(),
             ..Node::default()
         },
         skip_node_update: false,

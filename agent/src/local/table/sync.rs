@@ -367,8 +367,8 @@ fn update_virtual_address(own: &mut LocalService, theirs: &Service) {
     let addresses = &mut Arc::make_mut(&mut own.row).tagged_addresses;
     match assigned {
         Some(assigned) => addresses.insert(CONSUL_VIRTUAL.to_owned(), assigned.clone()),
-        None => addresses.remove(CONSUL_VIRTUAL),
-    };
+        None => addresses.retain(|name, _| name != CONSUL_VIRTUAL),
+    }
 }
 
 /// Whether a check matches the catalog, apart from the indexes, and optionally from the output.

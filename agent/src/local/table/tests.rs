@@ -275,7 +275,7 @@ fn foreign_changes_in_the_catalog_are_reverted() {
         .collect();
     let wanted = [("consul", ""), ("open", "theirs"), ("web", "")];
     assert_eq!(found, wanted.map(|(id, tags)| (id, tags.to_owned())));
-    assert_eq!(test.table.services["open"].row.tags, ["theirs"]);
+    assert_eq!(*test.table.services["open"].row.tags, ["theirs"]);
     assert!(test.in_catalog("alien check").is_none());
     assert!(test.in_catalog(agent_state::SERF_HEALTH).is_some());
     // Another client deregisters the node.

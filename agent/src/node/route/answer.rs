@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::super::access::Caller;
 use super::super::{Error, Node, Server};
-use super::read_answer;
+use super::read::read_answer;
 use crate::config::Bootstrap;
 use crate::rpc::{self, Answer, Request, Response};
 
@@ -49,8 +49,10 @@ impl Node {
                 Response(proposed.map(Answer::Applied))
             }),
             Request::Read(query, options) => Box::pin(async move {
-                let reply = server.read_for(&self.caller, &query, &options).await;
-                Response(reply.map(read_answer))
+                match server.read_for(&self.caller, &query, &options).await {
+                    Ok(found) => Response(Ok(read_answer(found.reply(&query).await))),
+                    Err(error) => Response(Err(error)),
+                }
             }),
             Request::Peers => at_once(Ok(Answer::Peers {
                 leader: server.active_leader_address(),

@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::CALL_TIMEOUT;
-use crate::node::{Consistency, Error, Node, ReadOptions, Server};
-use crate::rpc::{Answer, Request, Response};
+use crate::node::{Consistency, Error, Found, Node, ReadOptions, Server};
+use crate::rpc::{Answer, Request};
 use agent_raft::{BatchQueue, Batcher};
 use agent_state::Query;
 
@@ -93,28 +93,25 @@ impl Node {
         query: &Query,
         options: &ReadOptions,
         until: Instant,
-    ) -> Response {
+    ) -> Result<Found, Error> {
         let quorum = options.consistency == Consistency::Consistent;
         // Boxed, so that steps before the wait take no memory during it: thousands of reads may wait.
         let index = match Box::pin(self.leader_read_index(server, quorum, until)).await {
             Ok(index) => index,
             // A leader of an older version does not support ReadIndex.
             Err(Error::Refused(_)) => {
-                return Box::pin(self.forward_read(query, options, until)).await;
+                return Box::pin(self.find_at_leader(query, options, until)).await;
             }
-            Err(error) => return Response(Err(error)),
+            Err(error) => return Err(error),
         };
         let applied = server.shared.changed(&Query::Noop, index.saturating_sub(1));
         let _ = Box::pin(timeout(CATCH_UP, applied)).await;
         // The wait also ends when a snapshot is installed, which may be older than the index.
         if server.shared.load().last_index() < index {
-            return Box::pin(self.forward_read(query, options, until)).await;
+            return Box::pin(self.find_at_leader(query, options, until)).await;
         }
-        if let Err(error) = server.wait(&self.caller, query, options, until).await {
-            return Response(Err(error));
-        }
-        let reply = server.reply(&self.caller, query, Duration::ZERO);
-        Response(reply.map(super::read_answer))
+        server.wait(&self.caller, query, options, until).await?;
+        server.found(&self.caller, query, Duration::ZERO)
     }
 
     /// The index up to which the leader's state includes every write that was acknowledged before this call.

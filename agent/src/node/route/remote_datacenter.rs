@@ -121,7 +121,7 @@ impl Node {
         };
         let deadline = until + CALL_TIMEOUT + REMOTE_LEADER_TIMEOUT;
         let answer = self.ask_datacenter(datacenter, request, deadline).await?;
-        super::into_reply(answer)
+        super::read::into_reply(answer)
     }
 
     /// The datacenters that another datacenter knows.
@@ -175,9 +175,10 @@ impl Node {
                 let proposed = node.propose_encoded(command, deadline).await;
                 proposed.map(Answer::Applied)
             }
-            Request::Read(query, options) => {
-                node.read(query, options).await.map(super::read_answer)
-            }
+            Request::Read(query, options) => node
+                .read(query, options)
+                .await
+                .map(super::read::read_answer),
             Request::Peers => node.peers().await,
             Request::RaftConfiguration(led) => {
                 let found = node.raft_configuration(!led).await;

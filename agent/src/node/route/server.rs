@@ -12,7 +12,7 @@ use super::CALL_TIMEOUT;
 use crate::leader::autopilot::ClusterHealth;
 use crate::node::access::{Admitted, Caller};
 use crate::node::{
-    Consistency, Error, Node, PeerRef, Phase, RaftServer, ReadOptions, Reply, Server,
+    Consistency, Error, Found, Node, PeerRef, Phase, RaftServer, ReadOptions, Server,
 };
 use crate::rpc::{Answer, Request, Response};
 use agent_raft as raft;
@@ -137,7 +137,7 @@ impl Server {
         caller: &Caller,
         query: &Query,
         options: &ReadOptions,
-    ) -> Option<Result<Reply, Error>> {
+    ) -> Option<Result<Found, Error>> {
         if options.min_index > 0 {
             return None;
         }
@@ -145,12 +145,12 @@ impl Server {
             // The lease shows that the leader has a quorum.
             Consistency::Default => self.consensus.leased(|| {
                 let known_leader = self.consensus.leader().is_some();
-                self.reply_with(caller, query, Duration::ZERO, known_leader)
+                self.found_with(caller, query, Duration::ZERO, known_leader)
             }),
             Consistency::Consistent => None,
             Consistency::Stale => {
                 let age = self.fresh_contact(options)?;
-                Some(self.reply(caller, query, age))
+                Some(self.found(caller, query, age))
             }
         }
     }
@@ -184,11 +184,11 @@ impl Server {
         query: &Query,
         options: &ReadOptions,
         until: Instant,
-    ) -> Result<Reply, Error> {
+    ) -> Result<Found, Error> {
         let quorum = options.consistency == Consistency::Consistent;
         Box::pin(self.linearize(quorum, until + CALL_TIMEOUT)).await?;
         self.wait(caller, query, options, until).await?;
-        self.reply(caller, query, Duration::ZERO)
+        self.found(caller, query, Duration::ZERO)
     }
 
     /// The index up to which this leader's state includes every acknowledged write.
@@ -221,7 +221,7 @@ impl Server {
         caller: &Caller,
         query: &Query,
         options: &ReadOptions,
-    ) -> Result<Reply, Error> {
+    ) -> Result<Found, Error> {
         let until = Instant::now() + options.wait;
         if options.consistency == Consistency::Stale {
             let reply = self.read_stale(caller, query, options, until).await;
@@ -243,13 +243,13 @@ impl Server {
         query: &Query,
         options: &ReadOptions,
         until: Instant,
-    ) -> Option<Result<Reply, Error>> {
+    ) -> Option<Result<Found, Error>> {
         self.fresh_contact(options)?;
         if let Err(error) = self.wait(caller, query, options, until).await {
             return Some(Err(error));
         }
         let age = self.consensus.last_contact().unwrap_or_default();
-        Some(self.reply(caller, query, age))
+        Some(self.found(caller, query, age))
     }
 
     /// Waits until the query's index is above `min_index`. An unchanged answer at the end of the wait is valid too,
@@ -334,8 +334,13 @@ impl Server {
 
     async fn renew_session(&self, id: Uuid, deadline: Instant) -> Result<Answer, Error> {
         self.linearize(false, deadline).await?;
+        let were_running = self.timers.are_running();
         let known = self.shared.load().session(&id);
         let renewed = known.filter(|session| self.timers.renew(session, Instant::now()));
+        // The caller must try again, and not take its session for lost.
+        if renewed.is_none() && !(were_running && self.timers.are_running()) {
+            return Err(Error::NoLeader);
+        }
         Ok(Answer::Session(renewed))
     }
 

@@ -2,11 +2,14 @@
 
 mod addresses;
 mod checks;
+mod lookups;
 mod queries;
 mod session_checks;
+mod small_map;
 mod table;
 mod types;
 
+pub use small_map::SmallMap;
 pub(super) use table::{Catalog, NodeDump, TableIndexes, Unhealthy};
 pub use types::{
     Check, CheckStatus, Mesh, Node, NodeInfo, SERF_HEALTH, Service, ServiceAddress, ServiceHealth,

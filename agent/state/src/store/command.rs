@@ -193,11 +193,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether applying the command may take seconds.
-    pub fn is_slow(&self) -> bool {
-        matches!(self, Command::Restore(RestoreCommand::Commit { .. }))
-    }
-
     /// Size of the variable part in bytes.
     fn payload_len(&self) -> usize {
         match self {

@@ -264,18 +264,31 @@ impl KvTable {
         }
     }
 
+    /// The indexes of the tombstones of keys with a prefix.
+    pub(super) fn tombstones_below(&self, prefix: &str) -> impl Iterator<Item = u64> {
+        self.deletion_indexes
+            .range::<_, str>((Bound::Included(prefix), Bound::Unbounded))
+            .take_while(move |(key, _)| key.starts_with(prefix))
+            .map(|(_, index)| *index)
+    }
+
+    /// Number of tombstones.
+    pub(super) fn tombstones(&self) -> usize {
+        self.deletion_indexes.len()
+    }
+
+    /// Number of keys that a session holds.
+    pub(super) fn held_by(&self, session: &Uuid) -> usize {
+        self.held.get(session).map_or(0, |keys| keys.len())
+    }
+
     /// The indexes of all keys with a prefix.
     pub(super) fn prefix_indexes(&self, prefix: &str) -> Indexes {
         if prefix.is_empty() {
             return Indexes::same(self.index);
         }
         let live = self.entries.rows(prefix, prefix).map(Row::modify_index);
-        let deleted = self
-            .deletion_indexes
-            .range::<_, str>((Bound::Included(prefix), Bound::Unbounded))
-            .take_while(|(key, _)| key.starts_with(prefix))
-            .map(|(_, index)| *index);
-        match live.chain(deleted).max() {
+        match live.chain(self.tombstones_below(prefix)).max() {
             // Without the reaped index, the result could decrease when a tombstone is reaped, and a client that was
             // disconnected meanwhile would miss the deletion.
             Some(last) => Indexes::same(last.max(self.reaped)),

@@ -9,7 +9,9 @@ use uuid::Uuid;
 use super::acl::{AclAnswer, AclQuery};
 use super::autopilot::Autopilot;
 use super::ca::{CaConfig, CaRoots};
-use super::catalog::{Check, Node, NodeInfo, Service, ServiceHealth, ServiceNode, ServicesOfNode};
+use super::catalog::{
+    Check, CheckStatus, Node, NodeInfo, Service, ServiceHealth, ServiceNode, ServicesOfNode,
+};
 use super::coordinates::NodeCoordinate;
 use super::history::HistoryEntry;
 use super::kv::KvEntry;
@@ -329,6 +331,24 @@ impl Query {
         })
     }
 
+    /// Whether the answer has nodes, services and checks alone.
+    pub fn is_of_catalog(&self) -> bool {
+        matches!(
+            self,
+            Query::Nodes { .. }
+                | Query::Services { .. }
+                | Query::Instances { .. }
+                | Query::ServiceNodes { .. }
+                | Query::NodeServices { .. }
+                | Query::NodeChecks { .. }
+                | Query::ServiceChecks { .. }
+                | Query::StateChecks { .. }
+                | Query::ChecksWithMeta { .. }
+                | Query::ServiceHealth { .. }
+                | Query::MeshHealth { .. }
+        )
+    }
+
     /// Whether the size of the answer grows with the state.
     pub fn is_of_many(&self) -> bool {
         !matches!(
@@ -438,6 +458,10 @@ impl Tables {
             Query::KvGet { key } => kv.key_indexes(key),
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => kv.prefix_indexes(prefix),
             Query::Nodes { .. } => Indexes::same(catalog.index.nodes),
+            Query::Services { meta } if meta.is_empty() => Indexes {
+                shown: catalog.index.services,
+                changed: catalog.lookups.names_changed(),
+            },
             Query::Services { .. } | Query::Instances { .. } => {
                 Indexes::same(catalog.index.services)
             }
@@ -461,8 +485,18 @@ impl Tables {
             Query::ChecksWithMeta { .. } => {
                 Indexes::same(catalog.index.checks.max(catalog.index.nodes))
             }
-            Query::StateChecks { .. } => Indexes::same(catalog.index.checks),
-            Query::NodeInfos { .. } => Indexes::same(catalog.index.any()),
+            Query::StateChecks { state } => Indexes {
+                shown: catalog.index.checks,
+                changed: match CheckStatus::parse(state) {
+                    Some(status) => catalog.lookups.checks_changed(status),
+                    None => catalog.index.checks,
+                },
+            },
+            Query::NodeInfos { node: None } => Indexes::same(catalog.index.any()),
+            Query::NodeInfos { node: Some(node) } => Indexes {
+                shown: catalog.index.any(),
+                ..catalog.node_indexes(node)
+            },
             Query::Node { node } | Query::NodeServices { node } | Query::NodeChecks { node } => {
                 catalog.node_indexes(node)
             }

@@ -12,6 +12,7 @@ mod canonical;
 mod catalog;
 mod history;
 mod kv;
+mod lookups;
 mod mesh;
 mod model;
 mod restore;

@@ -16,10 +16,12 @@ export class SearchedList {
   /**
    * @param {import("../lib/page.js").Context} context
    * @param {string} path An endpoint that takes the parameter `filter`.
+   * @param {Record<string, string | boolean>} [query] Its other parameters.
    */
-  constructor(context, path) {
+  constructor(context, path, query = {}) {
     this.context = context;
     this.path = path;
+    this.query = query;
     /** @private */
     this.asking = new AbortController();
     /** The last answer that was not a refusal. */
@@ -77,7 +79,7 @@ export class SearchedList {
     /** @type {Live<Row[]>} */
     const live = new Live(this.path, {
       signal: AbortSignal.any([context.signal, asking.signal]),
-      query: { dc: context.dc, filter: parseSearch(this.text).filter },
+      query: { ...this.query, dc: context.dc, filter: parseSearch(this.text).filter },
       changed: () => {
         const message = live.error?.message ?? "";
         const isRefused = message.startsWith(REFUSAL);

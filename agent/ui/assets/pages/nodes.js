@@ -12,7 +12,7 @@ import { count, urgency, worst } from "../lib/health.js";
 import { h } from "../lib/render.js";
 
 /** @typedef {import("../lib/page.js").Context} Context */
-/** @typedef {import("../lib/catalog.js").NodeInfo} NodeInfo */
+/** @typedef {import("../lib/catalog.js").NodeInfo & {ServiceCount: number}} NodeInfo */
 
 const LEADER_MS = 5_000;
 
@@ -22,7 +22,7 @@ const LEADER_MS = 5_000;
  */
 export default function nodes(context) {
   /** @type {SearchedList<NodeInfo>} */
-  const list = new SearchedList(context, "/v1/internal/ui/nodes");
+  const list = new SearchedList(context, "/v1/internal/ui/nodes", { summary: true });
   /** @type {import("../lib/live.js").Live<string>} */
   const leader = context.live("/v1/status/leader", {}, LEADER_MS);
   const state = new SharedTableState(context, "Status");
@@ -67,8 +67,8 @@ function show(context, list, all, leader, state) {
         {
           label: "Services",
           kind: "number",
-          sort: (node) => node.Services.length,
-          cell: (node) => node.Services.length,
+          sort: (node) => node.ServiceCount,
+          cell: (node) => node.ServiceCount,
         },
       ],
     }),

@@ -132,8 +132,8 @@ impl Registration {
                 node: self.node,
                 address: self.address,
                 datacenter: datacenter.to_owned(),
-                tagged_addresses: self.taggedaddresses,
-                meta: self.nodemeta,
+                tagged_addresses: self.taggedaddresses.into(),
+                meta: self.nodemeta.into(),
                 create_index: 0,
                 modify_index: 0,
             },
@@ -179,10 +179,10 @@ impl ServiceBody {
                 self.id
             },
             service: self.service,
-            tags: self.tags,
+            tags: self.tags.into(),
             address: self.address,
             tagged_addresses: tagged_addresses.collect(),
-            meta: self.meta,
+            meta: self.meta.into(),
             port: self.port,
             socket_path: self.socketpath,
             weights: self

@@ -72,7 +72,7 @@ mod tests {
         let service = Service {
             id: "foo".into(),
             service: "foo".into(),
-            tags: vec!["bar".into(), "baz".into()],
+            tags: ["bar".into(), "baz".into()].into(),
             port: 8000,
             ..Service::default()
         };
@@ -99,15 +99,15 @@ mod tests {
                 ..service()
             },
             Service {
-                tags: vec!["a".into()],
+                tags: ["a".into()].into(),
                 ..service()
             },
             Service {
-                tags: vec!["a".into(), "b".into()],
+                tags: ["a".into(), "b".into()].into(),
                 ..service()
             },
             Service {
-                tags: vec!["b".into(), "a".into()],
+                tags: ["b".into(), "a".into()].into(),
                 ..service()
             },
             Service {

@@ -1,6 +1,5 @@
 //! The agent's services in Consul's JSON.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -8,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::http::Settings;
 use crate::http::views::CheckView;
-use agent_state::{Check, Locality, Service, ServiceAddress, ServicePort, Weights};
+use agent_state::{Check, Locality, Service, ServiceAddress, ServicePort, SmallMap, Weights};
 
 /// A service of this agent.
 #[derive(Serialize)]
@@ -20,15 +19,15 @@ pub(super) struct AgentService<'a> {
     id: &'a str,
     service: &'a str,
     tags: &'a [String],
-    meta: &'a BTreeMap<String, String>,
+    meta: &'a SmallMap,
     port: u16,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ports: Vec<ServicePort>,
     address: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     socket_path: &'a str,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    tagged_addresses: &'a BTreeMap<String, ServiceAddress>,
+    #[serde(skip_serializing_if = "SmallMap::is_empty")]
+    tagged_addresses: &'a SmallMap<ServiceAddress>,
     weights: Weights,
     enable_tag_override: bool,
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -1,5 +1,6 @@
 //! Summaries of services over their instances. Pure.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Serialize, Serializer};
@@ -9,19 +10,19 @@ use agent_state::topology::{self, CONNECT_PROXY};
 use agent_state::{CheckStatus, ServiceHealth};
 
 /// The summary of a service.
-#[derive(Default, Serialize)]
+#[derive(Clone, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Summary<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub(super) kind: &'a str,
-    pub(super) name: &'a str,
-    pub(super) datacenter: &'a str,
+    pub(super) kind: Cow<'a, str>,
+    pub(super) name: Cow<'a, str>,
+    pub(super) datacenter: Cow<'a, str>,
     #[serde(serialize_with = "null_if_empty")]
-    tags: BTreeSet<&'a str>,
+    tags: BTreeSet<Cow<'a, str>>,
     #[serde(serialize_with = "null_if_empty")]
-    nodes: BTreeSet<&'a str>,
+    nodes: BTreeSet<Cow<'a, str>>,
     #[serde(serialize_with = "null_if_empty")]
-    external_sources: BTreeSet<&'a str>,
+    external_sources: BTreeSet<Cow<'a, str>>,
     pub(super) instance_count: usize,
     checks_passing: usize,
     checks_warning: usize,
@@ -37,7 +38,7 @@ pub(super) struct Summary<'a> {
     checks: BTreeSet<(&'a str, &'a str)>,
 }
 
-#[derive(Default, Serialize)]
+#[derive(Clone, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct GatewayConfig {
     /// For a gateway, the number of services that it exposes.
@@ -53,7 +54,7 @@ fn is_zero(count: &usize) -> bool {
 }
 
 /// Serializes an empty list as `null`, as Go does.
-fn null_if_empty<S: Serializer>(texts: &BTreeSet<&str>, to: S) -> Result<S::Ok, S::Error> {
+fn null_if_empty<S: Serializer>(texts: &BTreeSet<Cow<'_, str>>, to: S) -> Result<S::Ok, S::Error> {
     (!texts.is_empty()).then_some(texts).serialize(to)
 }
 
@@ -61,8 +62,31 @@ impl<'a> Summary<'a> {
     /// A summary without instances.
     pub(super) fn of(name: &'a str) -> Self {
         Self {
-            name,
+            name: name.into(),
             ..Self::default()
+        }
+    }
+
+    /// A summary that outlives its instances. No further ones can be added.
+    pub(super) fn into_owned(self) -> Summary<'static> {
+        let owned = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
+        let all_owned = |texts: BTreeSet<Cow<'_, str>>| texts.into_iter().map(owned).collect();
+        Summary {
+            kind: owned(self.kind),
+            name: owned(self.name),
+            datacenter: owned(self.datacenter),
+            tags: all_owned(self.tags),
+            nodes: all_owned(self.nodes),
+            external_sources: all_owned(self.external_sources),
+            instance_count: self.instance_count,
+            checks_passing: self.checks_passing,
+            checks_warning: self.checks_warning,
+            checks_critical: self.checks_critical,
+            gateway_config: self.gateway_config,
+            transparent_proxy: self.transparent_proxy,
+            connect_native: self.connect_native,
+            has_proxy: self.has_proxy,
+            checks: BTreeSet::new(),
         }
     }
 
@@ -81,15 +105,15 @@ impl<'a> Summary<'a> {
 
     pub(super) fn add(&mut self, instance: &'a ServiceHealth) {
         let service = &*instance.service;
-        self.kind = &service.kind;
-        self.datacenter = &instance.node.datacenter;
-        self.nodes.insert(&instance.node.node);
+        self.kind = service.kind.as_str().into();
+        self.datacenter = instance.node.datacenter.as_str().into();
+        self.nodes.insert(instance.node.node.as_str().into());
         self.instance_count += 1;
         self.connect_native |= service.mesh.as_ref().is_some_and(|mesh| mesh.native);
-        self.tags.extend(service.tags.iter().map(String::as_str));
+        self.tags.extend(service.tags.iter().map(Cow::from));
         let source = service.meta.get(EXTERNAL_SOURCE).map(String::as_str);
         let source = source.filter(|source| !source.is_empty());
-        self.external_sources.extend(source);
+        self.external_sources.extend(source.map(Cow::from));
         self.add_checks(instance);
     }
 

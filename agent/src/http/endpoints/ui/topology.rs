@@ -6,9 +6,10 @@ use futures::future::ready;
 use serde::Serialize;
 
 use super::summary::{Summary, summaries};
-use crate::http::blocking::{Headers, read_and_render};
+use crate::http::blocking::Headers;
 use crate::http::endpoints::catalog::{named, unexpected};
 use crate::http::error::Error;
+use crate::http::render::{View, read_and_render};
 use crate::http::request::{Params, Request};
 use crate::http::server::ResponseFuture;
 use crate::http::{Api, Server};
@@ -35,7 +36,15 @@ pub(in crate::http) fn topology<A: Api>(
         };
         Ok((Query::Graph(GraphQuery::Topology(asked)), ()))
     });
-    read_and_render(server, params, asked, show_topology)
+    read_and_render(
+        server,
+        params,
+        asked,
+        View {
+            shared_as: None,
+            render: show_topology,
+        },
+    )
 }
 
 /// Whether `?kind=` is an ingress gateway. The only other supported kind is the empty one.
@@ -125,11 +134,11 @@ fn links<'a>(side: &'a TopologySide, datacenter: &'a str) -> Vec<LinkView<'a>> {
         };
         match summed.remove(&link.name.to_lowercase()) {
             // Other proxies and gateways are no places of their own.
-            Some(summary) if !["", INGRESS].contains(&summary.kind) => {}
+            Some(summary) if !["", INGRESS].contains(&&*summary.kind) => {}
             Some(summary) => shown.push(view(summary)),
             None if link.source == Source::Routing => {
                 let mut summary = Summary::of(&link.name);
-                summary.datacenter = datacenter;
+                summary.datacenter = datacenter.into();
                 routes.push(view(summary));
             }
             // All its instances are hidden from whoever asks.
@@ -160,7 +169,15 @@ pub(in crate::http) fn gateway_services<A: Api>(
 ) -> ResponseFuture<'_> {
     let asked = named(name, "Missing gateway name")
         .map(|gateway| (Query::Graph(GraphQuery::Gateway { gateway }), ()));
-    read_and_render(server, request.params, asked, show_gateway_services)
+    read_and_render(
+        server,
+        request.params,
+        asked,
+        View {
+            shared_as: None,
+            render: show_gateway_services,
+        },
+    )
 }
 
 fn show_gateway_services<A: Api>(
@@ -226,7 +243,15 @@ pub(in crate::http) fn gateway_intentions<A: Api>(
 ) -> ResponseFuture<'_> {
     let asked = named(name, "Missing gateway name")
         .map(|gateway| (Query::Graph(GraphQuery::Intentions { gateway }), ()));
-    read_and_render(server, request.params, asked, show_gateway_intentions)
+    read_and_render(
+        server,
+        request.params,
+        asked,
+        View {
+            shared_as: None,
+            render: show_gateway_intentions,
+        },
+    )
 }
 
 fn show_gateway_intentions<A: Api>(

@@ -5,6 +5,7 @@ use std::mem::MaybeUninit;
 use hyper::{Method, StatusCode, Uri};
 
 use crate::http::server::cross_origin;
+use crate::node::CacheControl;
 use agent_types::Secret;
 
 /// The parameter in [`RequestHead::target`] that stands for the header `If-None-Match`.
@@ -30,8 +31,8 @@ pub(crate) struct RequestHead {
     pub(crate) gzip: bool,
     /// Whether `Accept` contains a text format of Prometheus.
     pub(crate) prometheus: bool,
-    /// `Cache-Control: max-age`, in seconds; 0 with `must-revalidate`.
-    pub(crate) max_age: Option<u32>,
+    /// `Cache-Control`.
+    pub(crate) cache_control: CacheControl,
     /// Whether `X-Consul-Namespace` is set and not empty.
     pub(crate) namespace: bool,
     /// Whether `X-Consul-Partition` is set and not empty.
@@ -93,7 +94,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
             }
             13 if is("authorization") => head.token = head.token.or_else(|| bearer(field.value)),
             13 if is("if-none-match") => entity_tag = tag(field.value),
-            13 if is("cache-control") => head.max_age = max_age(field.value).or(head.max_age),
+            13 if is("cache-control") => read_cache_control(field.value, &mut head.cache_control),
             14 if is("x-consul-token") => head.token = secret(field.value).or(head.token),
             14 if is("content-length") => {
                 let length = number(field.value).ok_or(bad)?;
@@ -158,7 +159,7 @@ fn bare(method: Method, target: String, http10: bool) -> RequestHead {
         expects_continue: false,
         gzip: false,
         prometheus: false,
-        max_age: None,
+        cache_control: CacheControl::default(),
         namespace: false,
         partition: false,
         is_forgeable: false,
@@ -193,15 +194,19 @@ fn accepts_prometheus(field: &[u8]) -> bool {
     })
 }
 
-/// Maximum age of a cached response, in seconds.
-fn max_age(field: &[u8]) -> Option<u32> {
-    let field = std::str::from_utf8(field).ok()?;
-    let mut directives = field.split(',').map(str::trim);
-    directives.find_map(|directive| match directive.split_once('=') {
-        Some(("max-age", seconds)) => seconds.parse().ok(),
-        None if directive == "must-revalidate" => Some(0),
-        _ => None,
-    })
+/// Adds the directives of `Cache-Control` that the agent cache knows. `must-revalidate` is a maximum age of 0.
+fn read_cache_control(field: &[u8], control: &mut CacheControl) {
+    let field = String::from_utf8_lossy(field).to_ascii_lowercase();
+    for directive in field.split(',').map(str::trim) {
+        match directive.split_once('=') {
+            Some(("max-age", seconds)) if control.max_age != Some(0) => {
+                control.max_age = seconds.parse().ok()
+            }
+            Some(("stale-if-error", seconds)) => control.stale_if_error = seconds.parse().ok(),
+            None if directive == "must-revalidate" => control.max_age = Some(0),
+            _ => {}
+        }
+    }
 }
 
 /// Path and query of a request target. Absolute URLs, as proxies send them, lose their scheme and host.

@@ -70,8 +70,10 @@ pub(crate) fn encode(
                 out.extend_from_slice(bytes);
             }
         }
-        Body::Stream(_) if framing.http10 => out.extend_from_slice(b"\r\n\r\n"),
-        Body::Stream(_) => out.extend_from_slice(b"\r\nTransfer-Encoding: chunked\r\n\r\n"),
+        Body::List(_) | Body::Stream(_) if framing.http10 => out.extend_from_slice(b"\r\n\r\n"),
+        Body::List(_) | Body::Stream(_) => {
+            out.extend_from_slice(b"\r\nTransfer-Encoding: chunked\r\n\r\n")
+        }
     }
 }
 

@@ -157,3 +157,19 @@ async fn a_request_that_waits_holds_no_buffer() {
     assert_eq!(http1.closed_by_client().now_or_never(), None);
     assert_eq!(http1.lock().buffer.capacity(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_may_read_slowly_but_not_stop() {
+    let (mut client, stream) = tokio::io::duplex(10);
+    let http1 = Http1Stream::new(Box::new(stream), 4096, 0);
+    let begun = tokio::time::Instant::now();
+    let read_slowly = async {
+        for _ in 0..3 {
+            tokio::time::sleep(WRITE_TIMEOUT * 2 / 3).await;
+            client.read_exact(&mut [0; 10]).await.unwrap();
+        }
+    };
+    let (written, ()) = tokio::join!(http1.write_in_time(vec![0; 100]), read_slowly);
+    assert_eq!(written.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    assert_eq!(begun.elapsed().as_secs(), 3 * WRITE_TIMEOUT.as_secs());
+}

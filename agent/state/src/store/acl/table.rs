@@ -158,6 +158,15 @@ pub(in crate::store) struct AclState {
 }
 
 impl Acl {
+    /// Number of rows of all tables.
+    pub(in crate::store) fn rows(&self) -> usize {
+        self.tokens.rows.len()
+            + self.policies.rows.len()
+            + self.roles.rows.len()
+            + self.methods.rows.len()
+            + self.rules.rows.len()
+    }
+
     pub(in crate::store) fn restore(parts: Parts) -> Self {
         let Parts {
             mut tokens,

@@ -23,6 +23,10 @@ impl Checks {
         self.all.values()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
@@ -43,8 +47,8 @@ impl Checks {
         checks
     }
 
-    /// Adds a check, or replaces the one with the same id.
-    pub(super) fn insert(&mut self, check: Arc<Check>) {
+    /// Adds a check, or replaces the one with the same id. `service` is its service id, as other tables have it already.
+    pub(super) fn insert(&mut self, check: Arc<Check>, service: Option<Arc<str>>) {
         let old = self
             .all
             .insert(check.check_id.as_str().into(), check.clone());
@@ -54,7 +58,7 @@ impl Checks {
         let others = self.of(&check.service_id);
         let at = others.partition_point(|other| other.check_id < check.check_id);
         let (before, behind) = others.split_at(at);
-        let service: Arc<str> = check.service_id.as_str().into();
+        let service = service.unwrap_or_else(|| check.service_id.as_str().into());
         let all = before.iter().chain([&check]).chain(behind).cloned();
         let all = all.collect();
         self.of.insert(service, all);
@@ -103,7 +107,7 @@ mod tests {
             let mut checks = Checks::default();
             for (put, id, service, output) in steps {
                 if put {
-                    checks.insert(check(id, service, output));
+                    checks.insert(check(id, service, output), None);
                 } else {
                     checks.remove(&format!("c{id}"));
                 }
@@ -121,7 +125,7 @@ mod tests {
                 }
                 let mut again = Checks::default();
                 for check in checks.values() {
-                    again.insert(check.clone());
+                    again.insert(check.clone(), None);
                 }
                 prop_assert!(again == checks, "the history of a table does not show in it");
             }

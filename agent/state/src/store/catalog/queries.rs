@@ -18,6 +18,40 @@ impl Store {
     pub fn node_with_id(&self, id: &Uuid) -> Option<&Node> {
         self.tables.catalog.node_with_id(id)
     }
+
+    /// Names, in lower case and ascending, of the nodes that have a [`SERF_HEALTH`](super::SERF_HEALTH) check.
+    pub fn gossip_nodes(&self) -> impl Iterator<Item = &str> {
+        self.tables
+            .catalog
+            .lookups
+            .gossip_nodes
+            .iter()
+            .map(|name| &**name)
+    }
+
+    /// Every name, in lower case, that has instances or mesh endpoints, with indexes that change whenever
+    /// [`Store::instances_and_proxies`] does.
+    pub fn service_versions(&self) -> BTreeMap<Arc<str>, [u64; 2]> {
+        let Catalog { services, mesh, .. } = &self.tables.catalog;
+        let own = services
+            .iter()
+            .map(|(name, row)| (name.clone(), [row.index, 0]));
+        let mut versions: BTreeMap<_, _> = own.collect();
+        for (name, row) in mesh {
+            versions.entry(name.clone()).or_default()[1] = row.index;
+        }
+        versions
+    }
+
+    /// The instances of a service, then the sidecar proxies in front of it, with their checks.
+    pub fn instances_and_proxies(&self, service: &str) -> Vec<ServiceHealth> {
+        let catalog = &self.tables.catalog;
+        let mut found = catalog.health(service, &[], false);
+        let (name, mesh) = (lower(service), catalog.mesh_health(service, &[], false));
+        let is_other = |one: &ServiceHealth| lower(&one.service.service) != name;
+        found.extend(mesh.into_iter().filter(is_other));
+        found
+    }
 }
 
 impl Catalog {
@@ -34,6 +68,9 @@ impl Catalog {
         &self,
         meta: &BTreeMap<String, String>,
     ) -> BTreeMap<String, BTreeSet<String>> {
+        if meta.is_empty() {
+            return self.lookups.names();
+        }
         let mut names: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for service in self.rows_with(meta).flat_map(|row| row.services.values()) {
             let tags = names.entry(service.service.clone()).or_default();
@@ -69,9 +106,12 @@ impl Catalog {
         state: &str,
         meta: &BTreeMap<String, String>,
     ) -> Vec<Arc<Check>> {
+        let service = service.map(str::to_lowercase);
         let wanted = |check: &Check| {
             (state == "any" || check.status.as_str() == state)
-                && service.is_none_or(|name| lower(&check.service_name) == lower(name))
+                && service
+                    .as_ref()
+                    .is_none_or(|name| check.service_name.to_lowercase() == *name)
         };
         let checks = self.rows_with(meta).flat_map(|row| row.checks.values());
         checks.filter(|check| wanted(check)).cloned().collect()
@@ -174,12 +214,35 @@ impl Catalog {
 
     /// Checks with a status, or all for `any`. An unknown status matches none.
     pub(in crate::store) fn checks_in(&self, state: &str) -> Vec<Arc<Check>> {
-        self.nodes
-            .values()
-            .flat_map(|row| row.checks.values())
-            .filter(|check| state == "any" || check.status.as_str() == state)
-            .cloned()
-            .collect()
+        let status = match CheckStatus::parse(state) {
+            None if state != "any" => return Vec::new(),
+            status @ (None | Some(CheckStatus::Passing)) => status,
+            Some(failing) => return self.lookups.failing(failing).cloned().collect(),
+        };
+        let mut found = Vec::with_capacity(self.lookups.checks_len(status));
+        let all = self.nodes.values().flat_map(|row| row.checks.values());
+        found.extend(
+            all.filter(|check| status.is_none_or(|status| check.status == status))
+                .cloned(),
+        );
+        found
+    }
+
+    /// Number of services and checks on a node.
+    pub(in crate::store) fn rows_on(&self, node: &str) -> usize {
+        let row = self.node_row(node);
+        row.map_or(0, |row| row.services.len() + row.checks.len())
+    }
+
+    pub(in crate::store) fn instance_count(&self, service: &str) -> usize {
+        let row = self.services.get(&*lower(service));
+        row.map_or(0, |row| row.instances.len())
+    }
+
+    /// Number of proxies and native instances of a service.
+    pub(in crate::store) fn mesh_count(&self, service: &str) -> usize {
+        let row = self.mesh.get(&*lower(service));
+        row.map_or(0, |row| row.instances.len())
     }
 
     pub(in crate::store) fn node_indexes(&self, name: &str) -> Indexes {

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::addresses::keep_virtual;
 use super::checks::Checks;
+use super::lookups::Lookups;
 use super::session_checks::SessionChecks;
 use super::{Check, CheckStatus, Node, SERF_HEALTH, Service};
 use crate::entries::gateways::TERMINATING;
@@ -25,6 +26,7 @@ pub(in crate::store) struct Catalog {
     /// Mesh endpoints by the name of their service in lower case.
     pub(in crate::store) mesh: OrdMap<Arc<str>, ServiceRow>,
     pub(in crate::store) session_checks: SessionChecks,
+    pub(in crate::store) lookups: Lookups,
     pub(in crate::store) index: TableIndexes,
 }
 
@@ -35,6 +37,14 @@ pub(in crate::store) struct NodeRow {
     pub(in crate::store) services: OrdMap<Arc<str>, Arc<Service>>,
     pub(in crate::store) checks: Checks,
     pub(in crate::store) index: u64,
+}
+
+impl NodeRow {
+    fn insert_check(&mut self, check: Arc<Check>) {
+        let service = self.services.get_key_value(check.service_id.as_str());
+        self.checks
+            .insert(check.clone(), service.map(|(id, _)| id.clone()));
+    }
 }
 
 /// The instances of one service.
@@ -113,14 +123,22 @@ impl Catalog {
             for service in dump.services {
                 let id: Arc<str> = service.id.as_str().into();
                 catalog.link(&name, &id, &service);
+                catalog.lookups.replace_service(0, None, Some(&service));
                 row.services.insert(id, service);
             }
-            for check in dump.checks {
+            for mut check in dump.checks {
+                if let Some(service) = row.services.get(check.service_id.as_str())
+                    && service.tags == check.service_tags
+                {
+                    Arc::make_mut(&mut check).service_tags = service.tags.clone();
+                }
                 catalog.session_checks.insert(&name, &check);
-                row.checks.insert(check);
+                catalog.lookups.replace_check(0, &name, None, Some(&check));
+                row.insert_check(check);
             }
             catalog.nodes.insert(name, row);
         }
+        catalog.lookups.restored(index.services, index.checks);
         for (rows, indexes) in [(&mut catalog.services, services), (&mut catalog.mesh, mesh)] {
             for (name, index) in indexes {
                 if let Some(row) = rows.get_mut(name.as_str()) {
@@ -315,9 +333,11 @@ impl Catalog {
     }
 
     fn put_service(&mut self, change: &mut Change<'_>, name: &Arc<str>, service: &Service) {
-        let Some(row) = self.nodes.get(name) else {
+        // The table's own key, so that the instances of a node share it.
+        let Some((name, row)) = self.nodes.get_key_value(name) else {
             return;
         };
+        let name = &name.clone();
         let existing = row.services.get(service.id.as_str()).cloned();
         let mut fresh = Service {
             create_index: existing.as_ref().map_or(change.index, |s| s.create_index),
@@ -329,6 +349,8 @@ impl Catalog {
         if existing.as_deref() == Some(&fresh) {
             return;
         }
+        self.lookups
+            .replace_service(change.index, existing.as_deref(), Some(&fresh));
         let id: Arc<str> = fresh.id.as_str().into();
         let names = |s: &Service| (lower(&s.service), s.mesh_target());
         if let Some(old) = existing.filter(|old| names(old) != names(&fresh)) {
@@ -389,11 +411,14 @@ impl Catalog {
                 modify_index,
                 ..fresh
             });
-            if let Some(old) = row.checks.get(&fresh.check_id) {
+            let old = row.checks.get(&fresh.check_id);
+            self.lookups
+                .replace_check(change.index, name, old, Some(&fresh));
+            if let Some(old) = old {
                 self.session_checks.remove(name, old);
             }
             self.session_checks.insert(name, &fresh);
-            row.checks.insert(fresh);
+            row.insert_check(fresh);
         }
         self.check_changed(change, name, &services);
         Ok(())
@@ -408,9 +433,13 @@ impl Catalog {
         }
         for (id, service) in &row.services {
             self.unlink(change, name, id, service);
+            self.lookups
+                .replace_service(change.index, Some(service), None);
         }
         for check in row.checks.values() {
             self.session_checks.remove(name, check);
+            self.lookups
+                .replace_check(change.index, name, Some(check), None);
         }
         if !row.services.is_empty() {
             self.services_changed(change);
@@ -441,6 +470,8 @@ impl Catalog {
         };
         let checks = row.checks.of(&id).to_vec();
         self.unlink(change, name, &id, &service);
+        self.lookups
+            .replace_service(change.index, Some(&service), None);
         self.services_changed(change);
         self.touch_node(change, name);
         for check in checks {
@@ -462,6 +493,8 @@ impl Catalog {
             return;
         };
         self.session_checks.remove(name, &check);
+        self.lookups
+            .replace_check(change.index, name, Some(&check), None);
         unhealthy.checks.push((name.clone(), id));
         if !check.service_id.is_empty() {
             // Its service may be gone already.

@@ -1,9 +1,10 @@
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
+
+use super::SmallMap;
 
 /// Id of the node check that gossip maintains.
 pub const SERF_HEALTH: &str = "serfHealth";
@@ -22,9 +23,9 @@ pub struct Node {
     /// Datacenter.
     pub datacenter: String,
     /// Addresses by purpose: lan, wan, lan_ipv4 and so on.
-    pub tagged_addresses: BTreeMap<String, String>,
+    pub tagged_addresses: SmallMap,
     /// Metadata.
-    pub meta: BTreeMap<String, String>,
+    pub meta: SmallMap,
     /// The log index that created it.
     pub create_index: u64,
     /// The log index of its last change.
@@ -43,13 +44,13 @@ pub struct Service {
     /// Service name; case does not matter.
     pub service: String,
     /// Tags.
-    pub tags: Vec<String>,
+    pub tags: Arc<[String]>,
     /// Address if it differs from the node's.
     pub address: String,
     /// Addresses by purpose.
-    pub tagged_addresses: BTreeMap<String, ServiceAddress>,
+    pub tagged_addresses: SmallMap<ServiceAddress>,
     /// Metadata.
-    pub meta: BTreeMap<String, String>,
+    pub meta: SmallMap,
     /// Port.
     pub port: u16,
     /// Unix socket instead of a port.
@@ -143,8 +144,8 @@ pub struct Check {
     pub service_id: String,
     /// That service's name, filled in by the store.
     pub service_name: String,
-    /// That service's tags, filled in by the store.
-    pub service_tags: Vec<String>,
+    /// That service's tags, filled in by the store, and shared with its row.
+    pub service_tags: Arc<[String]>,
     /// Type of check: http, tcp, ttl and so on.
     #[serde(rename = "Type")]
     pub kind: String,

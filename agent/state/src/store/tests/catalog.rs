@@ -252,7 +252,7 @@ fn node_meta_filters_nodes_and_services() {
     f.apply(Command::Register(Box::new(Register {
         node: Node {
             node: "marked".into(),
-            meta: BTreeMap::from([("rack".into(), "1".into())]),
+            meta: BTreeMap::from([("rack".into(), "1".into())]).into(),
             ..Node::default()
         },
         skip_node_update: false,

@@ -1,12 +1,14 @@
 //! The tokio runtimes of an agent.
 
 use std::io;
-use std::sync::RwLock;
+use std::sync::{RwLock, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
+
+use super::{ROLE, Role};
 
 /// Time after which an idle thread of a blocking pool ends.
 const THREAD_IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
@@ -14,18 +16,15 @@ const THREAD_IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
 /// Interval at which a blocking pool is given work, so that its last thread never ends.
 const THREAD_USE_INTERVAL: Duration = Duration::from_secs(1500);
 
-/// Threads that must be available when a runtime is created: one for its blocking pool, and one for Raft or the log.
+/// Threads that must be available when a runtime is created: one for its blocking pool, and one for the log.
 const THREADS_NEEDED: usize = 2;
 
-/// Creates the single-threaded runtime for everything but Raft: HTTP, DNS, gossip and background tasks.
-pub(super) fn main() -> io::Result<Runtime> {
-    single_threaded()
-}
-
-/// Creates a runtime whose blocking pool always has a thread.
+/// Creates a single-threaded runtime whose blocking pool always has a thread.
 ///
-/// When tokio cannot start a thread for blocking work, it queues the work if the pool has another one, and else panics.
-fn single_threaded() -> io::Result<Runtime> {
+/// # Errors
+/// If the process can have no more threads or descriptors.
+pub fn main_runtime() -> io::Result<Runtime> {
+    // When tokio cannot start a thread for blocking work, it queues the work if the pool has another one, and else panics.
     check_threads()?;
     let runtime = Builder::new_current_thread()
         .enable_all()
@@ -55,39 +54,63 @@ fn check_threads() -> io::Result<()> {
     })
 }
 
-/// A thread with its own runtime for Raft and the server port, so that a high load of requests cannot delay heartbeats.
-/// It ends on drop.
-pub(super) struct RaftThread {
+/// A thread with a runtime of its own. It ends on drop.
+pub struct RuntimeThread {
     handle: Handle,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl RaftThread {
-    pub(super) fn start() -> io::Result<Self> {
-        let runtime = single_threaded()?;
-        let handle = runtime.handle().clone();
+impl RuntimeThread {
+    /// Starts the thread for Raft and the server port, so that a high load of requests cannot delay heartbeats.
+    ///
+    /// # Errors
+    /// If the process can have no more threads or descriptors.
+    pub fn for_raft() -> io::Result<Self> {
+        Self::start(Role::Raft)
+    }
+
+    pub(super) fn start(role: Role) -> io::Result<Self> {
+        let name = match role {
+            Role::Raft => "raft",
+            Role::Timers => "timers",
+            Role::Requests(_) => "requests",
+        };
         let (stop, stopped) = oneshot::channel();
-        let thread = std::thread::Builder::new()
-            .name("raft".into())
-            .spawn(move || {
+        let (created, has_created) = mpsc::channel();
+        // The runtime is created here, because the caller may be a task, in which none can be dropped.
+        let run = move || {
+            let runtime = match main_runtime() {
+                Ok(runtime) => runtime,
+                Err(error) => return drop(created.send(Err(error))),
+            };
+            drop(created.send(Ok(runtime.handle().clone())));
+            ROLE.set(Some(role));
+            if role == Role::Raft {
                 raise_priority();
-                // A closed channel also means to stop.
-                let _ = runtime.block_on(stopped);
-            })?;
+            }
+            // A closed channel also means to stop.
+            let _ = runtime.block_on(stopped);
+            if let Role::Requests(_) = role {
+                // Tasks that have moved to other threads still use its timers, which panic after a shutdown.
+                std::mem::forget(runtime);
+            }
+        };
+        let thread = std::thread::Builder::new().name(name.into()).spawn(run)?;
         Ok(Self {
-            handle,
+            handle: has_created.recv().map_err(io::Error::other)??,
             stop: Some(stop),
             thread: Some(thread),
         })
     }
 
-    pub(super) fn handle(&self) -> Handle {
+    /// Its runtime.
+    pub fn handle(&self) -> Handle {
         self.handle.clone()
     }
 }
 
-impl Drop for RaftThread {
+impl Drop for RuntimeThread {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
@@ -114,11 +137,11 @@ mod tests {
 
     #[test]
     fn the_raft_thread_runs_tasks_until_it_is_dropped() {
-        let raft = RaftThread::start().expect("a thread");
+        let raft = RuntimeThread::for_raft().expect("a thread");
         let name = raft
             .handle()
             .spawn(async { std::thread::current().name().map(str::to_owned) });
-        let name = main()
+        let name = main_runtime()
             .expect("a runtime")
             .block_on(name)
             .expect("the task ends");

@@ -1,0 +1,149 @@
+//! The threads on which an agent's tasks run.
+//!
+//! | threads | run |
+//! | --- | --- |
+//! | timers | what has a deadline: gossip, health checks, the leader's tasks |
+//! | requests | connections of HTTP and DNS. The first is the main thread; others start when it is saturated |
+//! | pool | the long parts of requests, at a lower priority: see [`move_to_pool`] |
+//!
+//! Raft has a [`RuntimeThread`] of its own.
+
+use std::cell::Cell;
+use std::io;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+
+mod load;
+mod pool;
+mod requests;
+mod runtime;
+
+pub use pool::{Pooled, leave_pool, move_to_pool};
+pub use runtime::{RuntimeThread, main_runtime};
+
+use pool::Pool;
+use requests::RequestThreads;
+
+/// Where tasks run. Cloning is cheap.
+///
+/// The default has no threads: everything runs on the caller's runtime, so that a simulation is deterministic.
+#[derive(Clone, Default)]
+pub struct Threads(Option<Arc<Shared>>);
+
+struct Shared {
+    timers: Handle,
+    requests: Arc<RequestThreads>,
+    pool: Arc<Pool>,
+}
+
+/// Stops the threads of a [`Threads`] when it is dropped. Drop it before the main runtime, whose timers and sockets
+/// their tasks use.
+pub struct ThreadsGuard {
+    shared: Arc<Shared>,
+    _timers: RuntimeThread,
+}
+
+/// What a thread with a runtime is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Raft,
+    Timers,
+    Requests(usize),
+}
+
+thread_local! {
+    pub(crate) static ROLE: Cell<Option<Role>> = const { Cell::new(None) };
+}
+
+/// Whether the caller runs on the thread for work with a deadline.
+pub fn is_timers_thread() -> bool {
+    ROLE.get() == Some(Role::Timers)
+}
+
+impl Threads {
+    /// Starts the timers thread. The calling thread, which runs `main`, is the first of at most `limit` request threads.
+    /// The pool has the same limit.
+    ///
+    /// # Errors
+    /// If the process can have no more threads or descriptors.
+    pub fn start(main: Handle, limit: NonZeroUsize) -> io::Result<(Self, ThreadsGuard)> {
+        let timers = RuntimeThread::start(Role::Timers)?;
+        ROLE.set(Some(Role::Requests(0)));
+        let shared = Arc::new(Shared {
+            timers: timers.handle(),
+            requests: Arc::new(RequestThreads::new(main, limit)),
+            pool: Arc::new(Pool::new(limit)),
+        });
+        let guard = ThreadsGuard {
+            shared: shared.clone(),
+            _timers: timers,
+        };
+        Ok((Self(Some(shared)), guard))
+    }
+
+    /// Spawns a task that has a deadline, on the thread that no request runs on.
+    pub fn spawn_timer<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        match &self.0 {
+            Some(shared) => shared.timers.spawn(task),
+            None => tokio::spawn(task),
+        }
+    }
+
+    /// Spawns the task of a connection. It moves between request threads as the load changes, and may use the pool.
+    pub fn spawn_connection(&self, task: impl Future<Output = ()> + Send + 'static) {
+        match &self.0 {
+            Some(shared) => shared.requests.spawn_moving(self.pooled(task)),
+            None => drop(tokio::spawn(task)),
+        }
+    }
+
+    /// Runs work on one of the request threads in use, in turn. It may use the pool, and is cancelled with this future.
+    pub async fn spread<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let work = self.pooled(work);
+        match &self.0 {
+            Some(shared) => shared.requests.run_in_turn(work).await,
+            None => work.await,
+        }
+    }
+
+    /// Lets a future use [`move_to_pool`].
+    pub fn pooled<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> Pooled<T> {
+        let pool = self.0.as_ref().map(|shared| shared.pool.clone());
+        Pooled::new(pool, Box::pin(future))
+    }
+
+    /// Number of request threads in use. A task that serves many requests calls this now and then, which also measures
+    /// the load of its thread.
+    pub fn in_use(&self) -> usize {
+        self.0
+            .as_ref()
+            .map_or(1, |shared| shared.requests.measure())
+    }
+
+    /// The runtime of a request thread, which is started if necessary; `None` if that fails.
+    pub fn request_thread(&self, index: usize) -> Option<Handle> {
+        self.0.as_ref()?.requests.handle(index).cloned()
+    }
+}
+
+impl Drop for ThreadsGuard {
+    fn drop(&mut self) {
+        self.shared.requests.stop();
+        self.shared.pool.stop();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,178 @@
+//! Decides how many request threads are used. Pure.
+//!
+//! One thread is cheapest for each request: it finds more work each time it wakes up, and fills larger batches of
+//! writes. So further threads are used only while one is saturated, and only if they find a free core.
+
+use std::time::{Duration, Instant};
+
+/// Time over which a thread measures its load.
+pub(super) const WINDOW: Duration = Duration::from_millis(50);
+
+/// Age at which a measurement counts as 0: a thread measures only while it has work.
+const MEASUREMENT_AGE_MAX: Duration = Duration::from_millis(200);
+
+/// Share of a core at which a thread is saturated.
+const SATURATED: f64 = 0.9;
+
+/// Half of the threads are given up when the others would have at most this load, for this long.
+const COMFORTABLE: f64 = 0.7;
+const COMFORTABLE_TIME: Duration = Duration::from_secs(1);
+
+/// They are also given up when, for this long, all get little more CPU than half of them can use, and wait for a core for
+/// this share of the time: other processes have the other cores.
+const CROWDED_TIME: Duration = Duration::from_millis(200);
+const CROWDED_GAIN_MAX: f64 = 1.2;
+const CROWDED_WAITING_MIN: f64 = 0.1;
+
+/// Time until more threads are tried again after that.
+const CROWDED_PAUSE: Duration = Duration::from_secs(3);
+
+/// Shares of a window in which a thread was running, and in which it was waiting for a core.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Load {
+    pub(super) running: f64,
+    pub(super) waiting: f64,
+}
+
+/// The loads of the request threads.
+pub(super) struct Loads {
+    /// For each thread that may be used: its load, and when it measured that.
+    measured: Vec<Option<(Load, Instant)>>,
+    in_use: usize,
+    /// The last time at which all threads in use were needed.
+    needed_at: Instant,
+    /// The last time at which they had cores.
+    uncrowded_at: Instant,
+    /// The time from which more threads may be used.
+    may_grow_at: Instant,
+}
+
+impl Loads {
+    pub(super) fn new(limit: usize, now: Instant) -> Self {
+        Self {
+            measured: vec![None; limit],
+            in_use: 1,
+            needed_at: now,
+            uncrowded_at: now,
+            may_grow_at: now,
+        }
+    }
+
+    /// Records the load of a thread, and returns the number of threads to use.
+    pub(super) fn record(&mut self, thread: usize, load: Load, now: Instant) -> usize {
+        self.measured[thread] = Some((load, now));
+        let recent = self.measured.iter().flatten();
+        let recent = recent.filter(|(_, at)| now.duration_since(*at) <= MEASUREMENT_AGE_MAX);
+        let running: f64 = recent.clone().map(|(load, _)| load.running).sum();
+        let waiting: f64 = recent.map(|(load, _)| load.waiting).sum();
+        let (all, half) = (self.in_use as f64, self.in_use.div_ceil(2));
+        if running > COMFORTABLE * half as f64 {
+            self.needed_at = now;
+        }
+        if half == self.in_use
+            || running > CROWDED_GAIN_MAX * half as f64
+            || waiting < CROWDED_WAITING_MIN * all
+        {
+            self.uncrowded_at = now;
+        }
+        // Where most threads are idle, one connection saturates its thread, and more threads would not help.
+        let is_saturated = load.running >= SATURATED && running > all / 2.0;
+        let next = if now >= self.uncrowded_at + CROWDED_TIME {
+            self.may_grow_at = now + CROWDED_PAUSE;
+            half
+        } else if is_saturated && now >= self.may_grow_at {
+            (2 * self.in_use).min(self.measured.len())
+        } else if now >= self.needed_at + COMFORTABLE_TIME {
+            half
+        } else {
+            self.in_use
+        };
+        if next != self.in_use {
+            (self.in_use, self.needed_at, self.uncrowded_at) = (next, now, now);
+        }
+        next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Machine {
+        loads: Loads,
+        now: Instant,
+        free_cores: f64,
+        connections: usize,
+    }
+
+    impl Machine {
+        fn new(threads: usize, free_cores: f64, connections: usize) -> Self {
+            let now = Instant::now();
+            let loads = Loads::new(threads, now);
+            Self {
+                loads,
+                now,
+                free_cores,
+                connections,
+            }
+        }
+
+        /// The threads in use in each window of ten seconds with work for so many cores.
+        fn run(&mut self, cores: f64) -> Vec<usize> {
+            let window = |_| {
+                self.now += WINDOW;
+                let busy = self.loads.in_use.min(self.connections);
+                let wanted = (cores / busy as f64).min(1.0);
+                let running = wanted.min(self.free_cores / busy as f64);
+                let waiting = wanted - running;
+                for thread in 0..busy {
+                    self.loads
+                        .record(thread, Load { running, waiting }, self.now);
+                }
+                self.loads.in_use
+            };
+            (0..200).map(window).collect()
+        }
+    }
+
+    #[test]
+    fn threads_follow_the_load_up_to_the_limit_and_back() {
+        let mut machine = Machine::new(12, 16.0, 64);
+        for (cores, threads) in [
+            (0.85, 1),
+            (1.1, 2),
+            (0.8, 2),
+            (3.0, 4),
+            (50.0, 12),
+            (0.5, 1),
+        ] {
+            assert_eq!(machine.run(cores)[100..], [threads; 100], "{cores}");
+        }
+    }
+
+    #[test]
+    fn one_busy_connection_does_not_start_all_threads() {
+        assert_eq!(Machine::new(16, 16.0, 1).run(1.0).iter().max(), Some(&2));
+    }
+
+    #[test]
+    fn a_short_pause_keeps_the_threads() {
+        let mut machine = Machine::new(2, 2.0, 64);
+        machine.run(2.0);
+        let idle = machine.run(0.0);
+        assert_eq!((idle[10], idle[30]), (2, 1));
+    }
+
+    #[test]
+    fn without_a_free_core_a_second_thread_is_only_tried_now_and_then() {
+        let mut machine = Machine::new(2, 1.0, 64);
+        let with_two = machine
+            .run(2.0)
+            .iter()
+            .filter(|threads| **threads == 2)
+            .count();
+        assert!((1..=25).contains(&with_two), "{with_two} of 200");
+        machine.free_cores = 2.0;
+        assert_eq!(machine.run(2.0)[100..], [2; 100]);
+    }
+}

@@ -1,0 +1,250 @@
+//! The pool of threads for the long parts of requests.
+//!
+//! A request finds out only on its way that it is large, and by then it borrows from its task. So the whole task moves:
+//! it is polled on the pool until it has to wait, and then returns to its thread.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::num::NonZeroUsize;
+use std::pin::Pin;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+/// Time after which a task that asks for the pool again goes to the end of its queue.
+const TURN: Duration = Duration::from_millis(10);
+
+/// Time after which an idle thread ends.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Added to the nice value of the threads. A third of the weight of others: enough to go on when the machine is busy.
+const NICE_INCREMENT: i32 = 5;
+
+/// Where the code that runs now is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// In a task that cannot move.
+    Fixed,
+    /// In a [`Pooled`] future on its own thread.
+    Home,
+    /// The same, and it has asked for the pool.
+    Leaving,
+    /// On the pool, since this time.
+    Pool(Instant),
+}
+
+thread_local! {
+    static PLACE: Cell<Place> = const { Cell::new(Place::Fixed) };
+}
+
+/// Runs the code from here to the next wait on the pool. Does nothing outside of a [`Pooled`] future.
+pub fn move_to_pool() -> impl Future<Output = ()> + Send {
+    poll_fn(|context| {
+        match PLACE.get() {
+            Place::Fixed => return Poll::Ready(()),
+            Place::Pool(since) if since.elapsed() < TURN => return Poll::Ready(()),
+            Place::Pool(_) => {}
+            Place::Home | Place::Leaving => PLACE.set(Place::Leaving),
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+}
+
+/// Returns from the pool without waiting for anything else.
+pub fn leave_pool() -> impl Future<Output = ()> + Send {
+    poll_fn(|context| match PLACE.get() {
+        Place::Pool(_) => {
+            context.waker().wake_by_ref();
+            Poll::Pending
+        }
+        Place::Fixed | Place::Home | Place::Leaving => Poll::Ready(()),
+    })
+}
+
+/// A future in which [`move_to_pool`] has an effect.
+pub struct Pooled<T> {
+    pool: Option<Arc<Pool>>,
+    state: State<T>,
+}
+
+enum State<T> {
+    Home(BoxFuture<'static, T>),
+    /// It is queued at the next poll, so that a caller who only tries it once leaves nothing in the queue.
+    Leaving(BoxFuture<'static, T>),
+    Away(oneshot::Receiver<Result<T, BoxFuture<'static, T>>>),
+    Done,
+}
+
+impl<T> Pooled<T> {
+    pub(super) fn new(pool: Option<Arc<Pool>>, future: BoxFuture<'static, T>) -> Self {
+        let state = State::Home(future);
+        Self { pool, state }
+    }
+}
+
+impl<T: Send + 'static> Future for Pooled<T> {
+    type Output = T;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        let Self { pool, state } = self.get_mut();
+        loop {
+            match (&mut *state, &*pool) {
+                (State::Home(future), None) => return future.as_mut().poll(context),
+                (State::Home(future), Some(_)) => {
+                    let (poll, place) = poll_at(Place::Home, future, context);
+                    if poll.is_pending()
+                        && place == Place::Leaving
+                        && let State::Home(future) = std::mem::replace(state, State::Done)
+                    {
+                        *state = State::Leaving(future);
+                    }
+                    return poll;
+                }
+                (State::Leaving(_), Some(pool)) => {
+                    if let State::Leaving(future) = std::mem::replace(state, State::Done) {
+                        *state = State::Away(poll_on(pool, future, context));
+                    }
+                }
+                (State::Away(returned), _) => match ready!(Pin::new(returned).poll(context)) {
+                    Ok(Ok(value)) => return Poll::Ready(value),
+                    // It is polled again, because it may have been woken meanwhile.
+                    Ok(Err(future)) => *state = State::Home(future),
+                    // The pool has stopped: the process is about to exit.
+                    Err(_) => *state = State::Done,
+                },
+                (State::Done | State::Leaving(_), _) => return Poll::Pending,
+            }
+        }
+    }
+}
+
+/// Polls a future, and returns where it wants to be afterwards.
+fn poll_at<T>(
+    place: Place,
+    future: &mut BoxFuture<'static, T>,
+    context: &mut Context<'_>,
+) -> (Poll<T>, Place) {
+    let outer = PLACE.replace(place);
+    let poll = future.as_mut().poll(context);
+    (poll, PLACE.replace(outer))
+}
+
+/// Has a future polled once on the pool. The receiver gets its result, or the future itself.
+fn poll_on<T: Send + 'static>(
+    pool: &Arc<Pool>,
+    mut future: BoxFuture<'static, T>,
+    context: &Context<'_>,
+) -> oneshot::Receiver<Result<T, BoxFuture<'static, T>>> {
+    let (back, returned) = oneshot::channel();
+    let (waker, runtime) = (context.waker().clone(), Handle::current());
+    pool.run(Box::new(move || {
+        // Timers and tasks that it creates belong to its own thread.
+        let _entered = runtime.enter();
+        if back.is_closed() {
+            return drop(future);
+        }
+        let place = Place::Pool(Instant::now());
+        let result = match poll_at(place, &mut future, &mut Context::from_waker(&waker)).0 {
+            Poll::Ready(value) => Ok(value),
+            Poll::Pending => Err(future),
+        };
+        // The task may have been cancelled.
+        let _ = back.send(result);
+    }));
+    returned
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Threads that start when there is work, and end when there is none.
+///
+/// Not tokio's blocking pool: its threads also sync files, and a process cannot take back a lower priority.
+pub(super) struct Pool {
+    limit: usize,
+    queue: Mutex<Queue>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// At most one for each task.
+    jobs: VecDeque<Job>,
+    threads: usize,
+    idle: usize,
+    is_stopped: bool,
+}
+
+impl Pool {
+    pub(super) fn new(limit: NonZeroUsize) -> Self {
+        Self {
+            limit: limit.get(),
+            queue: Mutex::default(),
+            changed: Condvar::new(),
+        }
+    }
+
+    fn run(self: &Arc<Self>, job: Job) {
+        let mut queue = self.queue();
+        if queue.jobs.len() >= queue.idle && queue.threads < self.limit && !queue.is_stopped {
+            let pool = self.clone();
+            let thread = std::thread::Builder::new().name("pool".into());
+            queue.threads += usize::from(thread.spawn(move || pool.work()).is_ok());
+        }
+        if queue.threads == 0 {
+            // No thread can be started: a slow answer is better than none.
+            drop(queue);
+            return job();
+        }
+        queue.jobs.push_back(job);
+        drop(queue);
+        self.changed.notify_one();
+    }
+
+    fn work(&self) {
+        // On Linux, this is the value of the calling thread. Lowering the priority needs no permission.
+        let _ = rustix::process::nice(NICE_INCREMENT);
+        let mut queue = self.queue();
+        while !queue.is_stopped {
+            if let Some(job) = queue.jobs.pop_front() {
+                drop(queue);
+                // Where a panic does not abort, it ends its task alone, as on other threads.
+                let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(job));
+                queue = self.queue();
+                continue;
+            }
+            queue.idle += 1;
+            let waited = self.changed.wait_timeout(queue, IDLE_TIME_MAX);
+            let timeout;
+            (queue, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
+            queue.idle -= 1;
+            if timeout.timed_out() && queue.jobs.is_empty() {
+                break;
+            }
+        }
+        queue.threads -= 1;
+        self.changed.notify_all();
+    }
+
+    /// Waits for the jobs that are running. Those in the queue never start.
+    pub(super) fn stop(&self) {
+        let mut queue = self.queue();
+        queue.is_stopped = true;
+        self.changed.notify_all();
+        let mut queue = (self.changed.wait_while(queue, |queue| queue.threads > 0))
+            .unwrap_or_else(PoisonError::into_inner);
+        let jobs = std::mem::take(&mut queue.jobs);
+        drop(queue);
+        drop(jobs);
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        // No job runs under the lock.
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

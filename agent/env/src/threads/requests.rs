@@ -1,0 +1,189 @@
+//! The request threads, and the tasks that move between them.
+//!
+//! Each has a single-threaded runtime, so a request crosses no thread, unlike with tokio's work-stealing scheduler.
+
+use std::cell::Cell;
+use std::num::NonZeroUsize;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use rustix::time::{ClockId, clock_gettime};
+use tokio::runtime::Handle;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::load::{Load, Loads, WINDOW};
+use super::{Pooled, ROLE, Role, RuntimeThread};
+
+/// Polls of connections between two readings of the clock.
+const POLLS_PER_MEASUREMENT: u8 = 8;
+
+thread_local! {
+    /// The start of this thread's window, and its times then.
+    static WINDOW_START: Cell<Option<(Instant, Times)>> = const { Cell::new(None) };
+    static POLLS: Cell<u8> = const { Cell::new(0) };
+}
+
+/// For how long a thread has been running, and waiting for a core.
+#[derive(Clone, Copy)]
+struct Times {
+    running: Duration,
+    waiting: Duration,
+}
+
+impl Times {
+    fn of_this_thread() -> Self {
+        // Not every kernel has this file. Threads are then taken to have a core.
+        let statistics = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+        let waiting = statistics
+            .split(' ')
+            .nth(1)
+            .and_then(|nanos| nanos.parse().ok());
+        Self {
+            running: Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default(),
+            waiting: Duration::from_nanos(waiting.unwrap_or(0)),
+        }
+    }
+}
+
+pub(super) struct RequestThreads {
+    /// By index. `None` for a thread that could not be started.
+    handles: Box<[OnceLock<Option<Handle>>]>,
+    /// `None` once they are stopped.
+    started: Mutex<Option<Vec<RuntimeThread>>>,
+    loads: Mutex<Loads>,
+    in_use: AtomicUsize,
+    next_task: AtomicUsize,
+}
+
+impl RequestThreads {
+    pub(super) fn new(main: Handle, limit: NonZeroUsize) -> Self {
+        let others = (1..limit.get()).map(|_| OnceLock::new());
+        let handles = std::iter::once(OnceLock::from(Some(main))).chain(others);
+        Self {
+            handles: handles.collect(),
+            started: Mutex::new(Some(Vec::new())),
+            loads: Mutex::new(Loads::new(limit.get(), Instant::now())),
+            in_use: AtomicUsize::new(1),
+            next_task: AtomicUsize::new(0),
+        }
+    }
+
+    pub(super) fn handle(&self, index: usize) -> Option<&Handle> {
+        let start = || {
+            let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+            let started = started.as_mut()?;
+            let thread = RuntimeThread::start(Role::Requests(index)).inspect_err(|error| {
+                tracing::warn!(target: "agent", %error, "Cannot start another thread for requests; the others take its work");
+            });
+            started.push(thread.ok()?);
+            started.last().map(RuntimeThread::handle)
+        };
+        self.handles.get(index)?.get_or_init(start).as_ref()
+    }
+
+    /// Records the load of the calling thread if its window is over. Returns the number of threads in use.
+    pub(super) fn measure(&self) -> usize {
+        let (now, start) = (Instant::now(), WINDOW_START.get());
+        if let Some(Role::Requests(index)) = ROLE.get()
+            && start.is_none_or(|(at, _)| now >= at + WINDOW)
+        {
+            let times = Times::of_this_thread();
+            WINDOW_START.set(Some((now, times)));
+            if let Some((at, before)) = start {
+                let share = |time: Duration| time.div_duration_f64(now - at);
+                let load = Load {
+                    running: share(times.running.saturating_sub(before.running)),
+                    waiting: share(times.waiting.saturating_sub(before.waiting)),
+                };
+                let mut loads = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
+                self.in_use.store(loads.record(index, load, now), Relaxed);
+            }
+        }
+        self.in_use.load(Relaxed)
+    }
+
+    /// The runtime on which the task with this number belongs, unless that is the caller's.
+    fn elsewhere(&self, number: usize) -> Option<&Handle> {
+        let index = number % self.in_use.load(Relaxed);
+        let is_here = ROLE.get() == Some(Role::Requests(index));
+        (!is_here).then(|| self.handle(index)).flatten()
+    }
+
+    pub(super) fn spawn_moving(self: &Arc<Self>, task: Pooled<()>) {
+        tokio::spawn(Moving {
+            threads: self.clone(),
+            number: self.next_task.fetch_add(1, Relaxed),
+            task: Some(task),
+        });
+    }
+
+    pub(super) async fn run_in_turn<T: Send + 'static>(self: &Arc<Self>, work: Pooled<T>) -> T {
+        self.measure();
+        let Some(handle) = self.elsewhere(self.next_task.fetch_add(1, Relaxed)) else {
+            return work.await;
+        };
+        let threads = self.clone();
+        let task = handle.spawn(async move {
+            threads.measure();
+            work.await
+        });
+        match AbortOnDropHandle::new(task).await {
+            Ok(value) => value,
+            Err(error) => match error.try_into_panic() {
+                Ok(panic) => std::panic::resume_unwind(panic),
+                // The process is about to exit.
+                Err(_) => std::future::pending().await,
+            },
+        }
+    }
+
+    /// Ends all threads but the first.
+    pub(super) fn stop(&self) {
+        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        let threads = started.take();
+        drop(started);
+        drop(threads);
+    }
+}
+
+/// A task that continues on the thread that its number belongs to.
+struct Moving {
+    threads: Arc<RequestThreads>,
+    number: usize,
+    task: Option<Pooled<()>>,
+}
+
+impl Future for Moving {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let this = self.get_mut();
+        let polls = POLLS.replace(POLLS.get().wrapping_add(1));
+        if polls.is_multiple_of(POLLS_PER_MEASUREMENT) {
+            this.threads.measure();
+        }
+        if let Some(handle) = this.threads.elsewhere(this.number) {
+            handle.spawn(Self {
+                threads: this.threads.clone(),
+                number: this.number,
+                task: this.task.take(),
+            });
+        }
+        match &mut this.task {
+            Some(task) => Pin::new(task).poll(context),
+            None => Poll::Ready(()),
+        }
+    }
+}
+
+#[cfg(test)]
+impl RequestThreads {
+    /// Uses this many threads until the next measurement.
+    pub(super) fn set_in_use(&self, count: usize) {
+        WINDOW_START.set(None);
+        self.in_use.store(count, Relaxed);
+    }
+}

@@ -1,0 +1,112 @@
+use std::sync::mpsc;
+
+use futures::FutureExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::{Net as _, RealNet};
+
+fn with_threads<F: Future<Output = ()>>(limit: usize, test: impl FnOnce(Threads) -> F) {
+    let main = main_runtime().unwrap();
+    let limit = NonZeroUsize::new(limit).unwrap();
+    let (threads, _guard) = Threads::start(main.handle().clone(), limit).unwrap();
+    main.block_on(test(threads));
+}
+
+fn is_on_pool() -> bool {
+    std::thread::current().name() == Some("pool")
+}
+
+#[test]
+fn a_task_runs_on_the_pool_until_it_waits_and_its_thread_goes_on_meanwhile() {
+    with_threads(1, async |threads| {
+        let (release, released) = mpsc::channel();
+        let (started, has_started) = oneshot::channel();
+        let task = tokio::spawn(threads.pooled(async move {
+            let before = is_on_pool();
+            move_to_pool().await;
+            let during = is_on_pool();
+            started.send(()).unwrap();
+            released.recv().unwrap();
+            tokio::task::yield_now().await;
+            let after_wait = is_on_pool();
+            move_to_pool().await;
+            let again = is_on_pool();
+            leave_pool().await;
+            [before, during, after_wait, again, is_on_pool()]
+        }));
+        has_started.await.unwrap();
+        release.send(()).unwrap();
+        assert_eq!(task.await.unwrap(), [false, true, false, true, false]);
+    });
+}
+
+#[test]
+fn a_task_that_never_waits_lets_others_use_the_pool() {
+    with_threads(1, async |threads| {
+        let (stop, stopped) = mpsc::channel();
+        let (started, has_started) = oneshot::channel();
+        let endless = tokio::spawn(threads.pooled(async move {
+            move_to_pool().await;
+            started.send(()).unwrap();
+            while stopped.try_recv().is_err() {
+                move_to_pool().await;
+            }
+        }));
+        has_started.await.unwrap();
+        let other = threads.pooled(move_to_pool().map(|()| is_on_pool()));
+        assert!(other.await);
+        stop.send(()).unwrap();
+        endless.await.unwrap();
+    });
+}
+
+#[tokio::test]
+async fn without_threads_everything_runs_at_once_where_it_is() {
+    let threads = Threads::default();
+    assert_eq!(threads.spread(move_to_pool()).now_or_never(), Some(()));
+    let on_timers = threads.spawn_timer(async { is_timers_thread() });
+    assert!(!on_timers.await.unwrap());
+}
+
+#[test]
+fn timers_run_while_the_request_thread_is_blocked() {
+    with_threads(1, async |threads| {
+        let (ran, has_run) = mpsc::channel();
+        threads.spawn_timer(async move { ran.send(is_timers_thread()) });
+        assert!(has_run.recv().unwrap());
+    });
+}
+
+#[test]
+fn a_connection_that_has_moved_no_longer_needs_its_first_thread() {
+    with_threads(2, async |threads| {
+        let mut listener = RealNet.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut client = TcpStream::connect(address).await.unwrap();
+        let (mut stream, _) = listener.accept().await.unwrap();
+        // The second connection is the one that belongs on the second thread.
+        threads.spawn_connection(async {});
+        threads.spawn_connection(async move {
+            while stream.read_u8().await.is_ok() {
+                let is_second = ROLE.get() == Some(Role::Requests(1));
+                stream.write_u8(is_second.into()).await.unwrap();
+            }
+        });
+        client.write_u8(0).await.unwrap();
+        assert_eq!(client.read_u8().await.unwrap(), 0);
+
+        threads.0.as_ref().unwrap().requests.set_in_use(2);
+        client.write_u8(0).await.unwrap();
+        assert_eq!(client.read_u8().await.unwrap(), 1);
+
+        let mut client = client.into_std().unwrap();
+        client.set_nonblocking(false).unwrap();
+        let mut answer = [0];
+        std::io::Write::write_all(&mut client, &[0]).unwrap();
+        std::io::Read::read_exact(&mut client, &mut answer).unwrap();
+        assert_eq!(answer, [1]);
+    });
+}

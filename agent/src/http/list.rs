@@ -1,0 +1,251 @@
+//! JSON arrays that are encoded piece by piece, as the client reads them.
+//!
+//! A list keeps its rows, which are pointers into one version of the state, and never all of its JSON. Readers that get
+//! the same list share its pieces.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use bytes::Bytes;
+use flate2::Crc;
+use serde::Serialize;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::response::{self, Body, Response};
+use super::result_filter::ResultFilter;
+use super::server::gzip;
+use super::sharing::{Memory, Question};
+
+/// Size at which a piece ends. A list of one piece is sent as a whole, with its length.
+const PIECE_BYTES: usize = 128 << 10;
+
+/// Most pieces that a list keeps for other readers. One who is further behind than that encodes its own.
+const KEPT_PIECES_MAX: usize = 128;
+
+/// A JSON array of more than one piece.
+pub(super) struct List {
+    rows: Box<dyn Rows>,
+    /// Pieces that other readers may still need, by their first row and whether they are compressed.
+    pieces: Mutex<BTreeMap<(usize, bool), KeptPiece>>,
+    memory: Memory,
+    /// What must live as long as somebody reads the list: its share of the memory, and the entry by which others find it.
+    held: OnceLock<(OwnedSemaphorePermit, Option<Arc<Question>>)>,
+}
+
+/// A piece with its share of the memory. The first one needs none.
+type KeptPiece = (Piece, Option<OwnedSemaphorePermit>);
+
+/// A part of a list.
+#[derive(Clone)]
+pub(super) struct Piece {
+    pub(super) bytes: Bytes,
+    /// Of the JSON, if `bytes` are compressed.
+    pub(super) checksum: Arc<Crc>,
+    /// The first row of the next piece, if there is one.
+    pub(super) next: Option<usize>,
+}
+
+/// Writes the elements of an array.
+pub(super) struct Elements<'a> {
+    bytes: Vec<u8>,
+    filter: &'a ResultFilter,
+    pretty: bool,
+    is_empty: bool,
+}
+
+impl Elements<'_> {
+    /// Adds an element, if it matches the request's filter.
+    pub(super) fn push<T: Serialize>(&mut self, element: &T) {
+        if !self.filter.matches(element) {
+            return;
+        }
+        if !std::mem::take(&mut self.is_empty) {
+            self.bytes.push(b',');
+        }
+        if self.pretty {
+            // As an array of its own, for the indentation.
+            let alone = response::encode(&[element], true);
+            self.bytes
+                .extend_from_slice(&alone["[".len()..alone.len() - "\n]\n".len()]);
+        } else {
+            let written = serde_json::to_writer(&mut self.bytes, element);
+            written.expect("every value of this API has a JSON form");
+        }
+    }
+}
+
+trait Rows: Send + Sync {
+    /// The JSON from this row on, up to about [`PIECE_BYTES`].
+    fn encode(&self, first: usize) -> Piece;
+}
+
+struct RowsOf<T, F> {
+    rows: Vec<T>,
+    show: F,
+    filter: ResultFilter,
+    pretty: bool,
+}
+
+impl<T: Send + Sync, F: Fn(&T, &mut Elements<'_>) + Send + Sync> Rows for RowsOf<T, F> {
+    fn encode(&self, first: usize) -> Piece {
+        // Every piece but the last has an element, so the array is empty only in the first.
+        let mut elements = Elements {
+            bytes: Vec::with_capacity(if first == 0 {
+                512
+            } else {
+                PIECE_BYTES + PIECE_BYTES / 16
+            }),
+            filter: &self.filter,
+            pretty: self.pretty,
+            is_empty: first == 0,
+        };
+        elements.bytes.extend((first == 0).then_some(b'['));
+        let mut next = first;
+        while next < self.rows.len() && elements.bytes.len() < PIECE_BYTES {
+            (self.show)(&self.rows[next], &mut elements);
+            next += 1;
+        }
+        let next = Some(next).filter(|next| *next < self.rows.len());
+        let end: &[u8] = match (next, self.pretty, elements.is_empty) {
+            (Some(_), ..) => b"",
+            (None, false, _) => b"]",
+            (None, true, true) => b"]\n",
+            (None, true, false) => b"\n]\n",
+        };
+        elements.bytes.extend_from_slice(end);
+        Piece {
+            bytes: elements.bytes.into(),
+            checksum: Arc::default(),
+            next,
+        }
+    }
+}
+
+/// A response with an array. `show` adds the element of a row.
+pub(super) fn json<T: Send + Sync + 'static>(
+    rows: Vec<T>,
+    show: impl Fn(&T, &mut Elements<'_>) + Send + Sync + 'static,
+    filter: ResultFilter,
+    pretty: bool,
+    memory: &Memory,
+) -> Response {
+    let rows = RowsOf {
+        rows,
+        show,
+        filter,
+        pretty,
+    };
+    let first = rows.encode(0);
+    response::with_json(match first.next {
+        None => Body::Whole(first.bytes),
+        Some(_) => Body::List(Arc::new(List {
+            rows: Box::new(rows),
+            pieces: Mutex::new(BTreeMap::from([((0, false), (first, None))])),
+            memory: memory.clone(),
+            held: OnceLock::new(),
+        })),
+    })
+}
+
+impl List {
+    /// Keeps these until the last reader has gone.
+    pub(super) fn hold(&self, memory: OwnedSemaphorePermit, question: Option<Arc<Question>>) {
+        let _ = self.held.set((memory, question));
+    }
+
+    /// The piece that begins at a row. Takes about a millisecond, or much longer if a filter leaves out most rows.
+    pub(super) fn piece(self: &Arc<Self>, first: usize, compressed: bool) -> Piece {
+        // Held while the piece is encoded, so that no other reader does the same.
+        let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = |compressed| {
+            pieces
+                .get(&(first, compressed))
+                .map(|(piece, _)| piece.clone())
+        };
+        if let Some(piece) = known(compressed) {
+            return piece;
+        }
+        let mut piece = known(false).unwrap_or_else(|| self.rows.encode(first));
+        if compressed {
+            let (bytes, checksum) = gzip::compress_piece(&piece.bytes);
+            (piece.bytes, piece.checksum) = (bytes, Arc::new(checksum));
+        }
+        if Arc::strong_count(self) > 1
+            && let Some(memory) = self.memory.keep(piece.bytes.len())
+        {
+            pieces.insert((first, compressed), (piece.clone(), Some(memory)));
+            if pieces.len() > KEPT_PIECES_MAX {
+                pieces.pop_first();
+            }
+        }
+        piece
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    fn read(list: &Arc<List>) -> Vec<u8> {
+        let pieces = std::iter::successors(Some(list.piece(0, false)), |last| {
+            Some(list.piece(last.next?, false))
+        });
+        pieces.flat_map(|piece| piece.bytes).collect()
+    }
+
+    #[test]
+    fn pieces_make_the_same_bytes_as_the_whole_array() {
+        for (count, pretty) in [0, 1, 2, 500]
+            .into_iter()
+            .flat_map(|count| [(count, false), (count, true)])
+        {
+            let rows: Vec<_> = (0..count)
+                .map(|n| serde_json::json!({"n": [n], "text": "x".repeat(999)}))
+                .collect();
+            let whole = response::encode(&rows, pretty);
+            let listed = json(
+                rows,
+                |row, out| out.push(row),
+                ResultFilter::default(),
+                pretty,
+                &Memory::default(),
+            );
+            match listed.body {
+                Body::Whole(bytes) => assert!(count < 500 && bytes == whole, "{count} {pretty}"),
+                Body::List(list) => assert!(read(&list) == whole, "{count} {pretty}"),
+                Body::Stream(_) => panic!("an endless stream"),
+            }
+        }
+    }
+
+    #[test]
+    fn pieces_are_kept_only_for_other_readers() {
+        static ENCODED: AtomicUsize = AtomicUsize::new(0);
+        let show = |row: &String, out: &mut Elements<'_>| {
+            ENCODED.fetch_add(1, Ordering::Relaxed);
+            out.push(row);
+        };
+        let rows = vec!["x".repeat(PIECE_BYTES); 3];
+        let Body::List(list) = json(
+            rows,
+            show,
+            ResultFilter::default(),
+            false,
+            &Memory::default(),
+        )
+        .body
+        else {
+            panic!("one piece");
+        };
+        let encoded_by = |list: &Arc<List>| {
+            ENCODED.store(0, Ordering::Relaxed);
+            read(list);
+            ENCODED.load(Ordering::Relaxed)
+        };
+        assert_eq!([encoded_by(&list), encoded_by(&list)], [2, 2]);
+        let other = list.clone();
+        assert_eq!([encoded_by(&list), encoded_by(&other)], [2, 0]);
+    }
+}

@@ -1,0 +1,160 @@
+//! Indexes of the catalog for answers that would otherwise need a scan of all rows. They are derived from the rows, and
+//! are not in snapshots.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::ordmap::Entry;
+use imbl::{OrdMap, OrdSet};
+
+use super::{Check, CheckStatus, SERF_HEALTH, Service};
+
+#[derive(Clone, Default, PartialEq)]
+pub(in crate::store) struct Lookups {
+    /// Number of instances by service name, and by name and tag.
+    names: OrdMap<(Arc<str>, Option<Arc<str>>), usize>,
+    /// Checks that do not pass, by status, node (lower case) and id.
+    failing: OrdMap<(CheckStatus, Arc<str>, Arc<str>), Arc<Check>>,
+    /// Nodes (lower case) that have a [`SERF_HEALTH`] check.
+    pub(in crate::store) gossip_nodes: OrdSet<Arc<str>>,
+    pub(in crate::store) instances: usize,
+    /// Number of checks by status.
+    checks: [usize; 3],
+    changed: Changed,
+}
+
+/// Log indexes of the last changes. A snapshot does not have them, so a restored table has later ones, which cost a
+/// blocking query at most one early return.
+#[derive(Clone, Default)]
+struct Changed {
+    names: u64,
+    checks: [u64; 3],
+}
+
+impl PartialEq for Changed {
+    /// They are not part of the replicated state.
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Lookups {
+    /// Records that an instance was added, replaced or removed at a log index.
+    pub(super) fn replace_service(
+        &mut self,
+        index: u64,
+        old: Option<&Service>,
+        new: Option<&Service>,
+    ) {
+        if old.map(|s| (&s.service, &s.tags)) == new.map(|s| (&s.service, &s.tags)) {
+            return;
+        }
+        self.instances = self.instances + usize::from(new.is_some()) - usize::from(old.is_some());
+        // Additions first, so that what both have is never absent.
+        for key in new.into_iter().flat_map(name_keys) {
+            let count = self.names.entry(key).or_default();
+            *count += 1;
+            if *count == 1 {
+                self.changed.names = index;
+            }
+        }
+        for key in old.into_iter().flat_map(name_keys) {
+            if let Entry::Occupied(mut count) = self.names.entry(key) {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                    self.changed.names = index;
+                }
+            }
+        }
+    }
+
+    /// Records that a check of a node was added, replaced or removed at a log index.
+    pub(super) fn replace_check(
+        &mut self,
+        index: u64,
+        node: &Arc<str>,
+        old: Option<&Arc<Check>>,
+        new: Option<&Arc<Check>>,
+    ) {
+        let key = |check: &Check| (check.status, node.clone(), check.check_id.as_str().into());
+        if let Some(old) = old {
+            self.checks[old.status as usize] -= 1;
+            self.changed.checks[old.status as usize] = index;
+            if old.status != CheckStatus::Passing {
+                self.failing.remove(&key(old));
+            }
+            if old.check_id == SERF_HEALTH && new.is_none() {
+                self.gossip_nodes.remove(node);
+            }
+        }
+        if let Some(new) = new {
+            self.checks[new.status as usize] += 1;
+            self.changed.checks[new.status as usize] = index;
+            if new.status != CheckStatus::Passing {
+                self.failing.insert(key(new), new.clone());
+            }
+            if new.check_id == SERF_HEALTH && old.is_none() {
+                self.gossip_nodes.insert(node.clone());
+            }
+        }
+    }
+
+    /// Sets the indexes of the last changes after all rows of a snapshot have been recorded.
+    pub(super) fn restored(&mut self, services_index: u64, checks_index: u64) {
+        self.changed = Changed {
+            names: services_index,
+            checks: [checks_index; 3],
+        };
+    }
+
+    /// Service names with every tag that an instance carries.
+    pub(super) fn names(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let mut names: Vec<(String, BTreeSet<String>)> = Vec::new();
+        for (name, tag) in self.names.keys() {
+            match (tag, names.last_mut()) {
+                (Some(tag), Some((_, tags))) => drop(tags.insert(tag.to_string())),
+                _ => names.push((name.to_string(), BTreeSet::new())),
+            }
+        }
+        names.into_iter().collect()
+    }
+
+    /// Number of names and tags in [`Lookups::names`].
+    pub(in crate::store) fn names_len(&self) -> usize {
+        self.names.len()
+    }
+
+    /// The last index that changed [`Lookups::names`].
+    pub(in crate::store) fn names_changed(&self) -> u64 {
+        self.changed.names
+    }
+
+    /// The checks with a status other than passing, by node and id.
+    pub(super) fn failing(&self, status: CheckStatus) -> impl Iterator<Item = &Arc<Check>> {
+        let following = self.failing.range((status, Arc::from(""), Arc::from(""))..);
+        let checks = following.map(|(_, check)| check);
+        checks.take_while(move |check| check.status == status)
+    }
+
+    /// Number of checks with a status, or of all.
+    pub(in crate::store) fn checks_len(&self, status: Option<CheckStatus>) -> usize {
+        match status {
+            Some(status) => self.checks[status as usize],
+            None => self.checks.iter().sum(),
+        }
+    }
+
+    /// The last index that changed the checks with a status.
+    pub(in crate::store) fn checks_changed(&self, status: CheckStatus) -> u64 {
+        self.changed.checks[status as usize]
+    }
+}
+
+fn name_keys(service: &Service) -> impl Iterator<Item = (Arc<str>, Option<Arc<str>>)> {
+    let name: Arc<str> = service.service.as_str().into();
+    let tags = service.tags.iter().map(|tag| Some(tag.as_str().into()));
+    std::iter::once(None)
+        .chain(tags)
+        .map(move |tag| (name.clone(), tag))
+}

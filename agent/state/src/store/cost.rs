@@ -1,0 +1,207 @@
+//! Estimates how much work a query or a command is, so that the caller can keep large ones off threads that others wait
+//! for. An estimate takes no time itself, unless it has to count keys.
+
+use super::acl::{AclAnswer, AclQuery};
+use super::catalog::CheckStatus;
+use super::command::{Command, Deregister, KvCommand, KvOp};
+use super::mesh_topology::{GraphAnswer, GraphQuery};
+use super::{Answer, KvEntry, KvRead, Query, RestoreCommand, Store, Tables, TxnOp, TxnResult};
+
+/// Most rows of a small query. Their evaluation and their JSON take less than a millisecond.
+pub const SMALL_ROWS_MAX: usize = 256;
+
+/// Most rows that a command visits in a few milliseconds.
+const QUICK_COMMAND_ROWS_MAX: usize = 4096;
+
+/// Bytes of a value that count as one row.
+const ROW_BYTES: usize = 1024;
+
+/// Names and tags of services that count as one row.
+const NAMES_PER_ROW: usize = 4;
+
+impl Store {
+    /// Whether a query visits more than [`SMALL_ROWS_MAX`] rows.
+    pub fn is_large(&self, query: &Query) -> bool {
+        self.tables.rows(query, SMALL_ROWS_MAX + 1) > SMALL_ROWS_MAX
+    }
+
+    /// Whether even the indexes of a query take long.
+    pub fn has_slow_index(&self, query: &Query) -> bool {
+        let is_of_prefix = matches!(query, Query::KvList { prefix } | Query::KvKeys { prefix, .. } if !prefix.is_empty());
+        is_of_prefix && self.is_large(query)
+    }
+
+    /// About how many rows a query visits.
+    pub fn rows(&self, query: &Query) -> usize {
+        self.tables.rows(query, usize::MAX)
+    }
+
+    /// Whether applying a command may take more than a few milliseconds.
+    pub fn is_slow(&self, command: &Command) -> bool {
+        let (tables, enough) = (&self.tables, QUICK_COMMAND_ROWS_MAX + 1);
+        let rows = match command {
+            Command::Restore(RestoreCommand::Commit { .. }) => return true,
+            Command::Kv(command) => tables.rows_of_write(command, enough),
+            Command::Txn(ops) => tables.rows_of_txn(ops, enough),
+            Command::ReapTombstones { .. } => tables.kv.tombstones(),
+            Command::SessionDestroy { id } => tables.kv.held_by(id),
+            Command::Deregister(Deregister::Node { node }) => tables.catalog.rows_on(node),
+            _ => 0,
+        };
+        rows > QUICK_COMMAND_ROWS_MAX
+    }
+}
+
+impl Tables {
+    /// The rows that a query visits. Keys are counted only until there are `enough`.
+    fn rows(&self, query: &Query, enough: usize) -> usize {
+        let (catalog, lookups) = (&self.catalog, &self.catalog.lookups);
+        let (nodes, instances) = (catalog.nodes.len(), lookups.instances);
+        match query {
+            Query::KvList { prefix } | Query::KvKeys { prefix, .. } => {
+                self.rows_below(prefix, enough)
+            }
+            Query::Txn(ops) => self.rows_of_txn(ops, enough),
+            Query::Nodes { .. } => nodes,
+            Query::Services { meta } if meta.is_empty() => lookups.names_len() / NAMES_PER_ROW,
+            Query::Services { .. }
+            | Query::Instances { .. }
+            | Query::AddressOwners { .. }
+            | Query::Graph(GraphQuery::Topology(_) | GraphQuery::Gateway { .. }) => {
+                nodes + instances
+            }
+            Query::ServiceNodes { service, .. }
+            | Query::ServiceChecks { service }
+            | Query::ServiceHealth { service, .. } => catalog.instance_count(service),
+            Query::MeshHealth { service, .. } => {
+                catalog.mesh_count(service) + self.entries.rows.len()
+            }
+            Query::NodeServices { node }
+            | Query::NodeChecks { node }
+            | Query::NodeInfos { node: Some(node) } => catalog.rows_on(node),
+            Query::NodeInfos { node: None } => nodes + instances + lookups.checks_len(None),
+            Query::StateChecks { state } => match CheckStatus::parse(state) {
+                Some(CheckStatus::Passing) | None => nodes + lookups.checks_len(None),
+                failing => lookups.checks_len(failing),
+            },
+            Query::ChecksWithMeta { .. } => nodes + lookups.checks_len(None),
+            Query::Merged(of) => self.rows(&of.plain(), enough),
+            Query::GatewayServices { .. }
+            | Query::ExportedServices
+            | Query::Graph(GraphQuery::Intentions { .. }) => {
+                catalog.services.len() + self.entries.rows.len()
+            }
+            Query::Entries { .. } | Query::IngressHealth { .. } | Query::Graph(_) => {
+                self.entries.rows.len()
+            }
+            Query::Sessions => self.sessions.rows.len(),
+            Query::NodeSessions { node } => self
+                .sessions
+                .on_node(&node.to_lowercase())
+                .take(enough)
+                .count(),
+            Query::PreparedQueries => self.prepared.rows.len(),
+            Query::Coordinates => self.coordinates.rows.len(),
+            Query::Acl(
+                AclQuery::Tokens(_)
+                | AclQuery::Policies
+                | AclQuery::Roles(_)
+                | AclQuery::Methods
+                | AclQuery::BindingRules(_),
+            ) => self.acl.rows(),
+            Query::Noop
+            | Query::KvGet { .. }
+            | Query::Node { .. }
+            | Query::Session { .. }
+            | Query::ClusterId
+            | Query::Autopilot
+            | Query::PreparedQuery { .. }
+            | Query::NodeCoordinate { .. }
+            | Query::Entry { .. }
+            | Query::Chain(_)
+            | Query::VirtualIp { .. }
+            | Query::CaRoots
+            | Query::CaConfig
+            | Query::Acl(_)
+            | Query::History => 1,
+        }
+    }
+
+    fn rows_below(&self, prefix: &str, enough: usize) -> usize {
+        let entries = self.kv.entries.with_prefix(prefix).take(enough);
+        let live: usize = entries.map(|entry| rows_of_entry(&entry)).sum();
+        live + self.kv.tombstones_below(prefix).take(enough).count()
+    }
+
+    fn rows_of_write(&self, command: &KvCommand, enough: usize) -> usize {
+        match command.op {
+            KvOp::DeleteTree => self.rows_below(&command.key, enough),
+            _ => 1,
+        }
+    }
+
+    fn rows_of_txn(&self, ops: &[TxnOp], enough: usize) -> usize {
+        let rows = |op: &TxnOp| match op {
+            TxnOp::Kv(command) => self.rows_of_write(command, enough),
+            TxnOp::KvRead {
+                key,
+                read: KvRead::GetTree,
+            } => self.rows_below(key, enough),
+            _ => 1,
+        };
+        let mut total = 0;
+        for op in ops {
+            total += rows(op);
+            if total >= enough {
+                break;
+            }
+        }
+        total
+    }
+}
+
+fn rows_of_entry(entry: &KvEntry) -> usize {
+    1 + entry.value().len() / ROW_BYTES
+}
+
+impl Answer {
+    /// About how many rows it has.
+    pub fn rows(&self) -> usize {
+        match self {
+            Answer::KvList(entries) => entries.iter().map(rows_of_entry).sum(),
+            Answer::Keys(rows) => rows.len(),
+            Answer::Nodes(rows) => rows.len(),
+            Answer::Services(names) => names.len(),
+            Answer::ServiceNodes(rows) => rows.len(),
+            Answer::NodeServices(Some(node)) => node.services.len(),
+            Answer::Checks(rows) => rows.len(),
+            Answer::ServiceHealth(rows) => rows.len(),
+            Answer::Sessions(rows) => rows.len(),
+            Answer::PreparedQueries(rows) => rows.len(),
+            Answer::Coordinates(rows) => rows.len(),
+            Answer::Entries(rows) => rows.len(),
+            Answer::GatewayServices(rows) => rows.len(),
+            Answer::Acl(AclAnswer::Tokens(rows, _)) => rows.len(),
+            Answer::Acl(AclAnswer::Policies(rows)) => rows.len(),
+            Answer::Acl(AclAnswer::Roles(rows, _)) => rows.len(),
+            Answer::NodeInfos(nodes) => nodes
+                .iter()
+                .map(|node| 1 + node.services.len() + node.checks.len())
+                .sum(),
+            Answer::Txn(Ok(results)) => {
+                let rows = |result: &TxnResult| match result {
+                    TxnResult::Kv(entry) => rows_of_entry(entry),
+                    _ => 1,
+                };
+                results.iter().map(rows).sum()
+            }
+            Answer::Graph(GraphAnswer::Topology(found)) => {
+                found.upstreams.instances.len() + found.downstreams.instances.len()
+            }
+            Answer::Graph(GraphAnswer::Gateway(behind)) => {
+                behind.iter().map(|one| 1 + one.instances.len()).sum()
+            }
+            _ => 1,
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The derived indexes of the catalog, and the estimates of work.
+
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+
+use super::*;
+
+const STATUSES: [CheckStatus; 3] = [
+    CheckStatus::Passing,
+    CheckStatus::Warning,
+    CheckStatus::Critical,
+];
+
+fn instance(id: u8, name: &str, tags: &[&str], port: u16) -> Service {
+    Service {
+        id: format!("i{id}"),
+        service: name.to_owned(),
+        tags: tags.iter().map(|tag| (*tag).to_owned()).collect(),
+        port,
+        ..Service::default()
+    }
+}
+
+fn names() -> Query {
+    Query::Services {
+        meta: BTreeMap::new(),
+    }
+}
+
+fn in_state(state: &str) -> Query {
+    Query::StateChecks {
+        state: state.to_owned(),
+    }
+}
+
+fn change(f: &mut Fixture, (kind, node, id, choice): (u8, u8, u8, usize)) {
+    let node = ["a", "B", "c"][usize::from(node)].to_owned();
+    let check_id = ["c0", "c1", SERF_HEALTH][usize::from(id)].to_owned();
+    let removal = match kind {
+        0..=2 => {
+            let tags = [&[][..], &["x"], &["x", "y", "x"]][choice % 3];
+            let service = instance(id, ["web", "Web", "db"][choice / 3], tags, kind.into());
+            f.register(&node, vec![service], Vec::new());
+            return;
+        }
+        3..=5 => {
+            let check = Check {
+                check_id,
+                status: STATUSES[choice % 3],
+                service_id: ["", "i0", "i1"][choice / 3].to_owned(),
+                output: kind.to_string(),
+                ..Check::default()
+            };
+            f.register(&node, Vec::new(), vec![check]);
+            return;
+        }
+        6 => Deregister::Service {
+            node,
+            id: format!("i{id}"),
+        },
+        7 => Deregister::Check { node, id: check_id },
+        _ => Deregister::Node { node },
+    };
+    f.apply(Command::Deregister(removal));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+    #[test]
+    fn indexed_answers_equal_a_scan_and_wake_exactly_when_they_change(
+        steps in prop::collection::vec((0..9_u8, 0..3_u8, 0..3_u8, 0..9_usize), 1..40),
+    ) {
+        let mut f = Fixture::new();
+        for step in steps {
+            let before = f.store.clone();
+            change(&mut f, step);
+            let Answer::NodeInfos(nodes) = f.store.query(&Query::NodeInfos { node: None }) else { panic!() };
+            let mut scanned: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+            let services: Vec<_> = nodes.iter().flat_map(|node| &node.services).collect();
+            for service in &services {
+                scanned.entry(service.service.clone()).or_default().extend(service.tags.to_vec());
+            }
+            prop_assert_eq!(f.store.query(&names()), Answer::Services(scanned));
+            prop_assert_eq!(f.store.counts().service_instances, services.len());
+            let of_gossip = nodes.iter().filter(|node| node.checks.iter().any(|check| check.check_id == SERF_HEALTH));
+            let of_gossip: Vec<_> = of_gossip.map(|node| node.node.node.to_lowercase()).collect();
+            prop_assert_eq!(f.store.gossip_nodes().collect::<Vec<_>>(), of_gossip);
+            for status in STATUSES {
+                let checks = nodes.iter().flat_map(|node| &node.checks).filter(|check| check.status == status);
+                prop_assert_eq!(f.store.query(&in_state(status.as_str())), Answer::Checks(checks.cloned().collect()));
+            }
+            for query in STATUSES.map(|status| in_state(status.as_str())).into_iter().chain([names()]) {
+                let wakes = f.changed(&query) == f.store.last_index();
+                prop_assert_eq!(wakes, before.query(&query) != f.store.query(&query), "{:?}", query);
+                let restored = Store::decode(&f.store.encode()).unwrap();
+                prop_assert!((f.changed(&query)..=f.shown(&query)).contains(&restored.changed_index(&query)));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_query_is_large_by_its_own_rows_not_by_those_of_the_catalog() {
+    let mut f = Fixture::new();
+    let many = (0..=SMALL_ROWS_MAX).map(|id| Service {
+        id: id.to_string(),
+        ..instance(0, "big", &[], 1)
+    });
+    f.register(
+        "n",
+        many.chain([instance(0, "small", &[], 1)]).collect(),
+        Vec::new(),
+    );
+    let of = |service: &str| Query::ServiceChecks {
+        service: service.to_owned(),
+    };
+    assert!(f.store.is_large(&of("BIG")) && f.store.is_large(&Query::NodeInfos { node: None }));
+    for query in [of("small"), names(), in_state("critical"), list("")] {
+        assert!(!f.store.is_large(&query), "{query:?}");
+    }
+}
+
+#[test]
+fn lists_and_deletions_of_keys_are_large_by_their_prefix() {
+    let mut store = Store::default();
+    let command = |key: &str, op| {
+        Command::Kv(KvCommand {
+            key: key.to_owned(),
+            op,
+        })
+    };
+    for index in 1..5000 {
+        let command = command(&format!("many/{index}"), KvOp::Set(write("")));
+        store.apply(
+            index,
+            &Stamped {
+                unix_ms: 0,
+                command,
+            },
+        );
+    }
+    assert!(store.is_large(&list("many/")) && store.has_slow_index(&list("many/")));
+    assert!(!store.is_large(&list("many/499")));
+    assert!(store.is_slow(&command("many/", KvOp::DeleteTree)));
+    assert!(!store.is_slow(&command("many/499", KvOp::DeleteTree)));
+    assert!(!store.is_slow(&command("many/", KvOp::Delete)));
+}
