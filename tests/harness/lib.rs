@@ -10,6 +10,7 @@ mod cluster;
 mod dns;
 mod http;
 mod kube;
+mod large_catalog;
 mod load;
 mod own_network;
 mod process;
@@ -29,6 +30,7 @@ pub use kube::{
     TestEnv, Watch, Writers, cluster, image, kubectl, longest_gap, outages, source_path, testbed,
     unexpected_failures, wait_for,
 };
+pub use large_catalog::LargeCatalog;
 pub use load::{Load, WriteResults, write_until_accepted};
 pub use own_network::{in_own_network, ip};
 pub use process::{Line, Process, Signal};

@@ -1,5 +1,6 @@
 //! What users call: HTTP, DNS and the command line, with their limits.
 
+mod agent_cache;
 mod bad_input;
 mod cli;
 mod connect;
@@ -7,6 +8,7 @@ mod dns;
 mod federation;
 mod ipv6;
 mod kv;
+mod large_catalog;
 mod malformed_dns;
 mod mesh;
 mod observability;

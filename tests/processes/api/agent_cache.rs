@@ -1,0 +1,252 @@
+//! A client agent shields the servers: it shares blocking queries, and answers from its cache while they are away.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use hickory_proto::rr::RecordType;
+use serde_json::json;
+use tests::{Agent, Cluster, DEADLINE, Reply, eventually, resolve};
+
+pub(super) const MANAGEMENT: &str = "6f1d2c3b-4a5e-4f60-8172-93a4b5c6d7e8";
+pub(super) const WITH_ACLS: &str = r#"acl {
+    enabled = true
+    default_policy = "deny"
+    tokens { initial_management = "6f1d2c3b-4a5e-4f60-8172-93a4b5c6d7e8" }
+}"#;
+
+const WEB: &str = "/v1/health/service/web?cached";
+
+/// The server A, and the client B with more configuration.
+fn server_and_client(of_both: &str, of_client: &str) -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap", "-hcl", of_both]);
+    let a = cluster.address("A");
+    cluster["B"].start(&["-retry-join", &a, "-hcl", of_both, "-hcl", of_client]);
+    cluster["A"].wait_for_line("marking health alive: member=B");
+    cluster["B"].wait_for_leader();
+    cluster
+}
+
+/// The accessor and the secret of a new token that may read a service.
+pub(super) fn create_token(server: &Agent, service: &str) -> (String, String) {
+    let rules = format!(
+        r#"service "{service}" {{ policy = "read" }} node_prefix "" {{ policy = "read" }}"#
+    );
+    let put = |path: &str, body: serde_json::Value| {
+        server
+            .http()
+            .put(&format!("{path}?token={MANAGEMENT}"), body.to_string())
+            .expect("an answer")
+    };
+    // It may exist already.
+    put("/v1/acl/policy", json!({"Name": service, "Rules": rules}));
+    let token = put("/v1/acl/token", json!({"Policies": [{"Name": service}]})).json();
+    let field = |name: &str| token[name].as_str().expect("text").to_owned();
+    (field("AccessorID"), field("SecretID"))
+}
+
+/// Waits until so many blocking queries wait at a server.
+pub(super) fn wait_for_blocking_queries(server: &Agent, count: usize) {
+    eventually("the queries wait", || match blocking_queries(server) {
+        found if found == count => Ok(()),
+        found => Err(found),
+    });
+}
+
+fn blocking_queries(server: &Agent) -> usize {
+    let metrics = server.json(&format!("/v1/agent/metrics?token={MANAGEMENT}"));
+    let mut gauges = metrics["Gauges"].as_array().expect("a list").iter();
+    let gauge = gauges.find(|gauge| {
+        gauge["Name"]
+            .as_str()
+            .expect("text")
+            .ends_with("rpc.queries_blocking")
+    });
+    gauge.expect("the gauge")["Value"]
+        .as_f64()
+        .expect("a number") as usize
+}
+
+fn register(server: &Agent, node: u8) {
+    let body = json!({"Node": format!("n{node}"), "Address": format!("127.1.0.{node}"), "Service": {"Service": "web"}});
+    server.put(
+        &format!("/v1/catalog/register?token={MANAGEMENT}"),
+        &body.to_string(),
+    );
+}
+
+fn instances(reply: &Reply) -> usize {
+    reply.json().as_array().expect("a list").len()
+}
+
+#[test]
+fn identical_blocking_queries_of_a_client_are_one_at_the_server() {
+    const WATCHERS: usize = 50;
+    let cluster = server_and_client("", "");
+    let (server, client) = (&cluster["A"], cluster["B"].http());
+    register(server, 1);
+    let index = server.get("/v1/health/service/web").index();
+    let watch = |more: &str| {
+        let path = format!("/v1/health/service/web?index={index}&{more}");
+        client.request_within(DEADLINE, "GET", &path, b"").unwrap()
+    };
+    std::thread::scope(|scope| {
+        let watchers: Vec<_> = (0..WATCHERS)
+            .map(|_| scope.spawn(|| watch("wait=100s")))
+            .collect();
+        wait_for_blocking_queries(server, 1);
+        // One with a shorter time has its own request, and ends in its own time.
+        let begun = Instant::now();
+        assert_eq!(instances(&watch("wait=300ms")), 1);
+        assert!(begun.elapsed() >= Duration::from_millis(250));
+        assert_eq!(blocking_queries(server), 1);
+        assert!(watchers.iter().all(|watcher| !watcher.is_finished()));
+
+        register(server, 2);
+        for watcher in watchers {
+            assert_eq!(instances(&watcher.join().unwrap()), 2);
+        }
+    });
+    wait_for_blocking_queries(server, 0);
+}
+
+#[test]
+fn a_watcher_that_shares_a_shorter_request_waits_for_its_own_time() {
+    let cluster = server_and_client("", "");
+    let (server, client) = (&cluster["A"], cluster["B"].http());
+    server.put("/v1/kv/a", "1");
+    let index = server.get("/v1/kv/a").index();
+    let watch = |wait: &str| {
+        client
+            .request_within(
+                DEADLINE,
+                "GET",
+                &format!("/v1/kv/a?raw&index={index}&wait={wait}"),
+                b"",
+            )
+            .unwrap()
+    };
+    std::thread::scope(|scope| {
+        let short = scope.spawn(|| watch("2s"));
+        eventually("the short one waits, or has", || {
+            (blocking_queries(server) == 1 || short.is_finished())
+                .then_some(())
+                .ok_or("not yet")
+        });
+        let long = scope.spawn(|| watch("100s"));
+        assert_eq!(short.join().unwrap().text(), "1");
+        wait_for_blocking_queries(server, 1);
+        server.put("/v1/kv/a", "2");
+        assert_eq!(long.join().unwrap().text(), "2");
+    });
+}
+
+#[test]
+fn cached_results_follow_changes_and_outlast_the_servers() {
+    let settings = r#"dns_config { use_cache = true } performance { rpc_hold_timeout = "500ms" }"#;
+    let mut cluster = server_and_client("", settings);
+    register(&cluster["A"], 1);
+    let query = br#"{"Name": "q", "Service": {"Service": "web"}}"#;
+    assert_eq!(
+        cluster["A"]
+            .http()
+            .request("POST", "/v1/query", query)
+            .unwrap()
+            .status,
+        200
+    );
+    let client = cluster["B"].http();
+    let addresses = |cluster: &Cluster| {
+        resolve(&cluster["B"], "web.service.consul.", RecordType::A)
+            .answers
+            .len()
+    };
+    let execute = |control: &str| {
+        let url = format!("http://{}/v1/query/q/execute?cached", client.address);
+        let header = format!("Cache-Control: {control}");
+        let flags = [
+            "-s",
+            "--noproxy",
+            "*",
+            "-o",
+            "/dev/null",
+            "-w",
+            "%{http_code}",
+            "-H",
+            &header,
+            &url,
+        ];
+        String::from_utf8(Command::new("curl").args(flags).output().unwrap().stdout).unwrap()
+    };
+    let wait_for = |count: usize, is_connected: bool| {
+        eventually("the cache has it", || {
+            let reply = client.get(WEB).unwrap();
+            assert_eq!(reply.header("x-cache"), Some("HIT"));
+            let seen = (instances(&reply), reply.header("age") == Some("0"));
+            (seen == (count, is_connected))
+                .then_some(())
+                .ok_or(format!("{seen:?}"))
+        });
+    };
+    let first = client.get(WEB).unwrap();
+    assert_eq!(
+        (first.header("x-cache"), instances(&first)),
+        (Some("MISS"), 1)
+    );
+    assert_eq!(
+        (addresses(&cluster), execute("max-age=1")),
+        (1, "200".to_owned())
+    );
+    register(&cluster["A"], 2);
+    let changed = client
+        .get(&format!("{WEB}&index={}", first.index()))
+        .unwrap();
+    assert_eq!(instances(&changed), 2);
+
+    cluster["A"].kill();
+    wait_for(2, false);
+    assert_eq!(client.get("/v1/health/service/web").unwrap().status, 500);
+    assert_eq!(
+        client
+            .get("/v1/health/service/other?cached")
+            .unwrap()
+            .status,
+        500
+    );
+    assert_eq!(addresses(&cluster), 2);
+    let controls = [
+        "",
+        "max-age=3600",
+        "max-age=1",
+        "must-revalidate",
+        "max-age=1, stale-if-error=3600",
+    ];
+    assert_eq!(controls.map(execute), ["200", "200", "500", "500", "200"]);
+
+    let b = cluster.address("B");
+    cluster["A"].start(&["-server", "-retry-join", &b]);
+    cluster["A"].wait_for_leader();
+    register(&cluster["A"], 3);
+    wait_for(3, true);
+}
+
+#[test]
+fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
+    let cluster = server_and_client(WITH_ACLS, "");
+    let (server, client) = (&cluster["A"], &cluster["B"]);
+    register(server, 1);
+    let ((accessor, web), (_, db)) = (create_token(server, "web"), create_token(server, "db"));
+    let read = |token: &str| client.get(&format!("{WEB}&token={token}"));
+    assert_eq!(
+        [&web, &db, "", &web].map(|token| instances(&read(token))),
+        [1, 0, 0, 1]
+    );
+    let deleted = server
+        .http()
+        .delete(&format!("/v1/acl/token/{accessor}?token={MANAGEMENT}"));
+    assert_eq!(deleted.unwrap().status, 200);
+    eventually("the token is refused", || match read(&web).status {
+        403 => Ok(()),
+        status => Err(status),
+    });
+}
