@@ -7,8 +7,8 @@
 # make soak SEED=N  runs the simulated clusters of one seed again
 # make old-bugs    a part of it: puts old bugs back and checks that the simulation finds them
 # make bench    measures this project beside etcd, and writes the table into docs/benchmarks.md; CONSUL=PATH also beside that
-#               program of Consul; BENCH=cluster, core, million, dns, catalog or secure prints one part, and BENCH=agents or kube
-#               those that take longer
+#               program of Consul; BENCH=cluster, core, million, dns, catalog or secure prints one part, and BENCH=large,
+#               production, agents or kube those that have a table of their own
 # make profile  finds out which code servers run: `make images` then builds faster programs that need less memory. It takes
 #               a quarter of an hour, is for this machine's kind, and is worth repeating after changes of dependencies
 # make screenshots  takes the pictures of the documentation anew, with Chromium

@@ -9,7 +9,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use rustix::time::{ClockId, clock_gettime};
 
 /// The kernel counts the time of ended children in hundredths of a second, on every architecture that Rust knows.
-const TICK: Duration = Duration::from_millis(10);
+pub(crate) const TICK: Duration = Duration::from_millis(10);
 
 /// Who runs where.
 #[derive(Debug, PartialEq)]
@@ -50,6 +50,11 @@ fn cores() -> &'static Cores {
 /// Leaves this thread the cores of the servers, which inherit them. Call it first.
 pub(crate) fn take_those_of_servers() {
     stay_on(&cores().servers);
+}
+
+/// The numbers of the cores that servers run on.
+pub(crate) fn of_servers() -> &'static [usize] {
+    &cores().servers
 }
 
 /// How many there are.

@@ -12,6 +12,7 @@ mod dns;
 mod fill;
 mod fleet;
 mod kube;
+mod large;
 mod limit;
 mod million;
 mod page;
@@ -52,7 +53,13 @@ const TOGETHER: [Subject; 6] = [
 ];
 
 /// The parts that take longer or need a Kubernetes.
-const ALONE: [Subject; 2] = [
+const ALONE: [Subject; 4] = [
+    (
+        "large",
+        "One server, 10,000 nodes, 100,000 instances",
+        large::measure,
+    ),
+    ("production", "Three servers", large::production::measure),
     (
         "agents",
         "Agents at rest, each in a minute",
@@ -62,10 +69,12 @@ const ALONE: [Subject; 2] = [
 ];
 
 /// Sections of the page: of the parts that run together, and of each of the others.
-const SECTIONS: [&str; 3] = [
+const SECTIONS: [&str; 5] = [
     "make bench",
     "BENCH=agents make bench",
     "BENCH=kube make bench",
+    "BENCH=large make bench",
+    "BENCH=production make bench",
 ];
 
 fn main() {
@@ -137,6 +146,8 @@ fn section(part: &str) -> Option<&'static str> {
         "" => Some(SECTIONS[0]),
         "agents" => Some(SECTIONS[1]),
         "kube" => Some(SECTIONS[2]),
+        "large" => Some(SECTIONS[3]),
+        "production" => Some(SECTIONS[4]),
         _ => None,
     }
 }

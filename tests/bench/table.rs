@@ -72,6 +72,8 @@ impl From<Option<f64>> for Figure {
 pub(crate) enum Goal {
     /// The largest value.
     AtMost(f64),
+    /// The smallest value.
+    AtLeast(f64),
     /// The largest ratio to the figure of somebody else.
     TimesAtMost(f64, Who),
     /// The smallest ratio to the figure of somebody else.
@@ -130,6 +132,7 @@ impl Row {
     pub(crate) fn is_met(&self) -> Option<bool> {
         Some(match self.goal? {
             Goal::AtMost(most) => median_of(self.figures.get(&Who::Ours)?) <= most,
+            Goal::AtLeast(least) => median_of(self.figures.get(&Who::Ours)?) >= least,
             Goal::TimesAtMost(most, who) => self.ratio(who)? <= most,
             Goal::TimesAtLeast(least, who) => self.ratio(who)? >= least,
         })
@@ -149,6 +152,7 @@ impl Row {
         let goal = match self.goal {
             None => String::new(),
             Some(Goal::AtMost(most)) => format!("at most {}", amount(most, &self.unit)),
+            Some(Goal::AtLeast(least)) => format!("at least {}", amount(least, &self.unit)),
             Some(Goal::TimesAtMost(most, who)) => {
                 format!("at most {} times {}", number(most), who.name())
             }

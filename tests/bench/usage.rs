@@ -58,6 +58,32 @@ pub(crate) fn written_to_disk() -> Option<u64> {
     Some(sectors * 512)
 }
 
+/// CPU time of a process so far, also of threads that have ended.
+pub(crate) fn cpu_with_ended_threads(pid: u32) -> Duration {
+    let stat = read(&format!("/proc/{pid}/stat"));
+    // User and system time are the 14th and 15th fields, behind a name in brackets that may have spaces.
+    let (_, rest) = stat.rsplit_once(')').expect("a name in brackets");
+    let ticks = rest.split_whitespace().skip(11).take(2);
+    crate::cores::TICK
+        * ticks
+            .filter_map(|ticks| ticks.parse::<u32>().ok())
+            .sum::<u32>()
+}
+
+/// Bytes of all files below a directory. Files that are deleted meanwhile count as empty.
+pub(crate) fn size_of_directory(path: &std::path::Path) -> u64 {
+    let size = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => size_of_directory(&entry.path()),
+        found => found.map_or(0, |found| found.len()),
+    };
+    fs::read_dir(path)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(size)
+        .sum()
+}
+
 /// Memory of a process that is in use (RSS), in bytes.
 pub(crate) fn memory(pid: u32) -> u64 {
     field(&read(&format!("/proc/{pid}/status")), "VmRSS:") * 1024

@@ -1,0 +1,164 @@
+//! Readers, watchers and changes of a large catalog, and small requests beside them.
+
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use hickory_proto::rr::RecordType;
+use tests::{Agent, DEADLINE, Http, LargeCatalog, resolve};
+
+use crate::usage::cpu_with_ended_threads;
+
+const TIME: Duration = Duration::from_secs(8);
+const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
+const SMALL_REQUEST_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A connection that discards what it reads, so that the load generator takes little of the cores.
+pub(super) struct Reader(BufReader<TcpStream>);
+
+impl Reader {
+    pub(super) fn new(server: Http) -> Self {
+        Self::open(server).expect("a connection")
+    }
+
+    fn open(server: Http) -> io::Result<Self> {
+        let stream = TcpStream::connect(server.address)?;
+        stream.set_read_timeout(Some(DEADLINE))?;
+        Ok(Self(BufReader::with_capacity(256 << 10, stream)))
+    }
+
+    /// Reads a response with the status 200, and returns its index.
+    pub(super) fn get(&mut self, path: &str) -> io::Result<u64> {
+        self.0
+            .get_mut()
+            .write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes())?;
+        let status = self.line()?;
+        if !status.starts_with("http/1.1 200") {
+            return Err(io::Error::other(format!("{path}: {status}")));
+        }
+        let (mut index, mut length) = (0, None);
+        while let Some((name, value)) = self.line()?.split_once(": ") {
+            match name {
+                "x-consul-index" => index = value.parse().map_err(io::Error::other)?,
+                "content-length" => length = value.parse().ok(),
+                _ => {}
+            }
+        }
+        if let Some(length) = length {
+            return self.skip(length).map(|()| index);
+        }
+        loop {
+            let length = u64::from_str_radix(&self.line()?, 16).map_err(io::Error::other)?;
+            self.skip(length + "\r\n".len() as u64)?;
+            if length == 0 {
+                return Ok(index);
+            }
+        }
+    }
+
+    fn line(&mut self) -> io::Result<String> {
+        let mut line = String::new();
+        self.0.read_line(&mut line)?;
+        Ok(line.trim_end().to_lowercase())
+    }
+
+    fn skip(&mut self, bytes: u64) -> io::Result<()> {
+        io::copy(&mut (&mut self.0).take(bytes), &mut io::sink()).map(drop)
+    }
+}
+
+/// What one client does. It goes on after errors, as during a failover.
+#[derive(Clone, Copy)]
+pub(super) enum Load<'a> {
+    /// Reads a path again and again.
+    Reading(&'a str),
+    /// Repeats a blocking query without a pause.
+    Watching(&'a str),
+    /// Makes 20 changes a second.
+    Changing(LargeCatalog),
+}
+
+impl Load<'_> {
+    /// Runs until `stop`, and returns the number of answers.
+    pub(super) fn run(self, server: Http, stop: &AtomicBool) -> usize {
+        let (mut reader, mut index, mut answers) = (None, 0, 0);
+        while !stop.load(Ordering::Relaxed) {
+            let path = match self {
+                Load::Reading(path) => path.to_owned(),
+                Load::Watching(path) => format!("{path}?wait=2s&index={index}"),
+                Load::Changing(catalog) => {
+                    std::thread::sleep(CHANGE_INTERVAL);
+                    let reply = server.put("/v1/txn", catalog.change(answers));
+                    answers += usize::from(reply.is_ok_and(|reply| reply.status == 200));
+                    continue;
+                }
+            };
+            let open = reader.take().map_or_else(|| Reader::open(server), Ok);
+            match open.and_then(|mut open| Ok((open.get(&path)?, open))) {
+                Ok((next, open)) => (index, reader, answers) = (next, Some(open), answers + 1),
+                Err(_) => std::thread::sleep(CHANGE_INTERVAL),
+            }
+        }
+        answers
+    }
+}
+
+/// Does `work` while clients put these loads on their servers. Also returns the number of answers of each.
+pub(super) fn during<T>(loads: &[(Http, Load<'_>)], work: impl FnOnce() -> T) -> (T, Vec<usize>) {
+    let stop = &AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let clients = loads
+            .iter()
+            .map(|(server, load)| scope.spawn(move || load.run(*server, stop)));
+        let clients: Vec<_> = clients.collect();
+        let result = work();
+        stop.store(true, Ordering::Relaxed);
+        let answers = clients
+            .into_iter()
+            .map(|client| client.join().expect("clients do not panic"));
+        (result, answers.collect())
+    })
+}
+
+/// What small requests took.
+pub(super) struct Seen {
+    /// Of a GET.
+    pub(super) mean_ms: f64,
+    /// Of a GET or a DNS query.
+    pub(super) longest_ms: f64,
+    /// CPU of the server.
+    pub(super) cores: f64,
+}
+
+/// Measures small requests to a server beside these loads on it.
+pub(super) fn beside(server: &Agent, loads: &[Load<'_>]) -> Seen {
+    let loads: Vec<_> = loads.iter().map(|load| (server.http(), *load)).collect();
+    let (seen, answers) = during(&loads, || small_requests(server));
+    assert!(!answers.contains(&0), "a client has got no answer");
+    seen
+}
+
+pub(super) fn small_requests(server: &Agent) -> Seen {
+    let timed = |request: &mut dyn FnMut()| {
+        std::thread::sleep(SMALL_REQUEST_INTERVAL);
+        let begun = Instant::now();
+        request();
+        begun.elapsed().as_secs_f64() * 1e3
+    };
+    let (mut reader, mut gets, mut queries) = (Reader::new(server.http()), Vec::new(), Vec::new());
+    let (begun, before) = (Instant::now(), cpu_with_ended_threads(server.pid()));
+    while begun.elapsed() < TIME {
+        gets.push(timed(&mut || {
+            assert!(reader.get("/v1/kv/small").expect("an answer") > 0)
+        }));
+        queries.push(timed(&mut || {
+            drop(resolve(server, "node-1.node.consul.", RecordType::A))
+        }));
+    }
+    Seen {
+        mean_ms: gets.iter().sum::<f64>() / gets.len() as f64,
+        longest_ms: gets.into_iter().chain(queries).fold(0.0, f64::max),
+        cores: (cpu_with_ended_threads(server.pid()) - before).div_duration_f64(begun.elapsed()),
+    }
+}
