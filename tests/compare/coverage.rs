@@ -65,8 +65,10 @@ fn every_key_that_has_an_effect_is_validated() {
     });
     // Consul does not have these, or no longer.
     let is_own = |key: &str| {
-        matches!(key, "join_before_bootstrap" | "recursor")
-            || key.starts_with("quorum_recovery.")
+        matches!(
+            key,
+            "join_before_bootstrap" | "recursor" | "performance.request_threads"
+        ) || key.starts_with("quorum_recovery.")
             || key.starts_with("raft_clone.")
             || key.starts_with("raft_set_aside.")
     };
