@@ -34,22 +34,18 @@ pub(super) enum Shape {
     Overview,
 }
 
-/// How an endpoint shows its answer.
-pub(super) struct View<'s, A, T> {
-    /// For a response that follows from the answer and the parameters alone, so that requests can share it.
-    pub(super) shared_as: Option<Shape>,
-    pub(super) render: Render<'s, A, T>,
-}
-
 /// Reads from the node, then renders the response.
 ///
-/// `query` comes with a value that the view receives. Thousands of blocking queries may wait here, so that the future
+/// `query` comes with a value that `render` receives. Thousands of blocking queries may wait here, so that the future
 /// holds little more than the query, the parameters and that value. What rendering needs is allocated afterwards.
+///
+/// `shared_as` is for a response that follows from the answer and the parameters alone, so that requests can share it.
 pub(super) fn read_and_render<'s, A: Api, T: Send + 's>(
     server: &'s Server<A>,
     params: Params,
     query: Result<(Query, T), Error>,
-    view: View<'s, A, T>,
+    shared_as: Option<Shape>,
+    render: Render<'s, A, T>,
 ) -> ResponseFuture<'s> {
     let prepared =
         query.and_then(|(query, with)| Ok((Read::new(server, &params, &query)?, query, with)));
@@ -60,7 +56,7 @@ pub(super) fn read_and_render<'s, A: Api, T: Send + 's>(
     // Before the wait: the first watcher that wakes must see that there are others.
     let question = read
         .blocks()
-        .then(|| question(server, &params, &query, view.shared_as))
+        .then(|| question(server, &params, &query, shared_as))
         .flatten();
     Box::pin(async move {
         let found = read.find(server, &query).await?;
@@ -71,7 +67,7 @@ pub(super) fn read_and_render<'s, A: Api, T: Send + 's>(
             read,
             question,
         };
-        Box::pin(request.respond(found, with, view)).await
+        Box::pin(request.respond(found, with, shared_as, render)).await
     })
 }
 
@@ -111,7 +107,8 @@ impl<'s, A: Api> Request<'s, A> {
         self,
         found: Found,
         with: T,
-        view: View<'s, A, T>,
+        shared_as: Option<Shape>,
+        render: Render<'s, A, T>,
     ) -> Result<Response, Error> {
         let Self {
             server,
@@ -126,7 +123,7 @@ impl<'s, A: Api> Request<'s, A> {
         let is_large = found.is_large(&query) || has_long_filter;
         if is_large {
             agent_env::move_to_pool().await;
-            question = question.or_else(|| self::question(server, &params, &query, view.shared_as));
+            question = question.or_else(|| self::question(server, &params, &query, shared_as));
         }
         let headers = read.headers(server, &found, found.index(&query));
         let mut place = match &question {
@@ -148,7 +145,7 @@ impl<'s, A: Api> Request<'s, A> {
         let reply = found.reply_here(&query);
         let is_filtered = reply.filtered;
         let answer = super::blocking::translated(server, reply.answer);
-        let response = (view.render)(
+        let response = render(
             server,
             params,
             with,

@@ -11,7 +11,7 @@ use crate::http::blocking::{Headers, check_scope};
 use crate::http::error::Error;
 use crate::http::json;
 use crate::http::near_sort::NearSort;
-use crate::http::render::{Shape, View, read_and_render};
+use crate::http::render::{Shape, read_and_render};
 use crate::http::request::{Params, Request};
 use crate::http::response::Response;
 use crate::http::result_filter::ResultFilter;
@@ -42,15 +42,7 @@ pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFut
         let meta = node_meta(&params);
         (Query::Nodes { meta }, filter)
     });
-    read_and_render(
-        server,
-        params,
-        parsed,
-        View {
-            shared_as: Some(Shape::Nodes),
-            render: show_nodes,
-        },
-    )
+    read_and_render(server, params, parsed, Some(Shape::Nodes), show_nodes)
 }
 
 fn show_nodes<A: Api>(
@@ -85,10 +77,8 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
         server,
         params,
         parsed,
-        View {
-            shared_as: Some(Shape::ServiceNames),
-            render: show_services,
-        },
+        Some(Shape::ServiceNames),
+        show_services,
     )
 }
 
@@ -180,10 +170,8 @@ fn instances<A: Api>(
         server,
         params,
         parsed,
-        View {
-            shared_as: Some(Shape::Instances),
-            render: show_instances,
-        },
+        Some(Shape::Instances),
+        show_instances,
     )
 }
 
@@ -263,15 +251,7 @@ fn services_of<A: Api>(
         let query = with_central_config(&params, Query::NodeServices { node });
         Ok((query, (filter, show)))
     });
-    read_and_render(
-        server,
-        params,
-        parsed,
-        View {
-            shared_as: None,
-            render: show_services_of,
-        },
-    )
+    read_and_render(server, params, parsed, None, show_services_of)
 }
 
 fn show_services_of<A: Api>(

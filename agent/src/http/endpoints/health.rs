@@ -6,7 +6,7 @@ use super::catalog::{
 use crate::http::blocking::Headers;
 use crate::http::error::Error;
 use crate::http::near_sort::NearSort;
-use crate::http::render::{Shape, View, read_and_render};
+use crate::http::render::{Shape, read_and_render};
 use crate::http::request::{Params, Request};
 use crate::http::result_filter::ResultFilter;
 use crate::http::server::ResponseFuture;
@@ -68,15 +68,7 @@ fn list<A: Api>(
 ) -> ResponseFuture<'_> {
     let parsed =
         query.and_then(|query| Ok((query, ResultFilter::from_params(&params, &schema::CHECK)?)));
-    read_and_render(
-        server,
-        params,
-        parsed,
-        View {
-            shared_as: Some(Shape::Checks),
-            render: show_checks,
-        },
-    )
+    read_and_render(server, params, parsed, Some(Shape::Checks), show_checks)
 }
 
 fn show_checks<A: Api>(
@@ -160,15 +152,7 @@ fn instances<A: Api>(
         let query = query(service, tags(&params), params.switch("passing")?);
         Ok((with_central_config(&params, query), filter))
     });
-    read_and_render(
-        server,
-        params,
-        parsed,
-        View {
-            shared_as: Some(Shape::Health),
-            render: show_instances,
-        },
-    )
+    read_and_render(server, params, parsed, Some(Shape::Health), show_instances)
 }
 
 fn show_instances<A: Api>(

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::http::blocking::{Headers, check_scope, read};
 use crate::http::error::Error;
-use crate::http::render::{Shape, View, read_and_render};
+use crate::http::render::{Shape, read_and_render};
 use crate::http::request::{Params, Request};
 use crate::http::response::{Body, Response, Value, empty};
 use crate::http::result_filter::ResultFilter;
@@ -68,11 +68,13 @@ fn raw(entry: &KvEntry) -> Response {
 
 fn entries<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
     let prefix = named(prefix).unwrap_or_default();
-    let view = View {
-        shared_as: Some(Shape::Entries),
-        render: show_list,
-    };
-    read_and_render(server, params, Ok((Query::KvList { prefix }, false)), view)
+    read_and_render(
+        server,
+        params,
+        Ok((Query::KvList { prefix }, false)),
+        Some(Shape::Entries),
+        show_list,
+    )
 }
 
 fn keys<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
@@ -83,11 +85,13 @@ fn keys<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseF
         prefix,
         separator: separator.unwrap_or_default().to_owned(),
     };
-    let view = View {
-        shared_as: Some(Shape::Keys),
-        render: show_list,
-    };
-    read_and_render(server, params, Ok((query, at_root)), view)
+    read_and_render(
+        server,
+        params,
+        Ok((query, at_root)),
+        Some(Shape::Keys),
+        show_list,
+    )
 }
 
 fn show_list<A: Api>(

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::catalog::{named, unexpected};
 use crate::http::blocking::Headers;
 use crate::http::error::Error;
-use crate::http::render::{Shape, View, read_and_render};
+use crate::http::render::{Shape, read_and_render};
 use crate::http::request::{Params, Request};
 use crate::http::response::empty;
 use crate::http::result_filter::ResultFilter;
@@ -31,15 +31,7 @@ pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFut
     let params = request.params;
     let parsed = ResultFilter::from_params(&params, &schema::NODE_INFO)
         .map(|filter| (Query::NodeInfos { node: None }, filter));
-    read_and_render(
-        server,
-        params,
-        parsed,
-        View {
-            shared_as: None,
-            render: show_nodes,
-        },
-    )
+    read_and_render(server, params, parsed, None, show_nodes)
 }
 
 fn show_nodes<A: Api>(
@@ -76,15 +68,7 @@ pub(crate) fn node<A: Api>(
 ) -> ResponseFuture<'_> {
     let parsed =
         named(name, "Missing node name").map(|node| (Query::NodeInfos { node: Some(node) }, ()));
-    read_and_render(
-        server,
-        request.params,
-        parsed,
-        View {
-            shared_as: None,
-            render: show_node,
-        },
-    )
+    read_and_render(server, request.params, parsed, None, show_node)
 }
 
 fn show_node<A: Api>(
@@ -135,10 +119,8 @@ pub(crate) fn overview<A: Api>(server: &Server<A>, request: Request) -> Response
         server,
         request.params,
         parsed,
-        View {
-            shared_as: Some(Shape::Overview),
-            render: show_overview,
-        },
+        Some(Shape::Overview),
+        show_overview,
     )
 }
 

@@ -9,7 +9,7 @@ use super::summary::{Summary, summaries};
 use crate::http::blocking::Headers;
 use crate::http::endpoints::catalog::{named, unexpected};
 use crate::http::error::Error;
-use crate::http::render::{View, read_and_render};
+use crate::http::render::read_and_render;
 use crate::http::request::{Params, Request};
 use crate::http::server::ResponseFuture;
 use crate::http::{Api, Server};
@@ -36,15 +36,7 @@ pub(in crate::http) fn topology<A: Api>(
         };
         Ok((Query::Graph(GraphQuery::Topology(asked)), ()))
     });
-    read_and_render(
-        server,
-        params,
-        asked,
-        View {
-            shared_as: None,
-            render: show_topology,
-        },
-    )
+    read_and_render(server, params, asked, None, show_topology)
 }
 
 /// Whether `?kind=` is an ingress gateway. The only other supported kind is the empty one.
@@ -169,15 +161,7 @@ pub(in crate::http) fn gateway_services<A: Api>(
 ) -> ResponseFuture<'_> {
     let asked = named(name, "Missing gateway name")
         .map(|gateway| (Query::Graph(GraphQuery::Gateway { gateway }), ()));
-    read_and_render(
-        server,
-        request.params,
-        asked,
-        View {
-            shared_as: None,
-            render: show_gateway_services,
-        },
-    )
+    read_and_render(server, request.params, asked, None, show_gateway_services)
 }
 
 fn show_gateway_services<A: Api>(
@@ -243,15 +227,7 @@ pub(in crate::http) fn gateway_intentions<A: Api>(
 ) -> ResponseFuture<'_> {
     let asked = named(name, "Missing gateway name")
         .map(|gateway| (Query::Graph(GraphQuery::Intentions { gateway }), ()));
-    read_and_render(
-        server,
-        request.params,
-        asked,
-        View {
-            shared_as: None,
-            render: show_gateway_intentions,
-        },
-    )
+    read_and_render(server, request.params, asked, None, show_gateway_intentions)
 }
 
 fn show_gateway_intentions<A: Api>(
