@@ -9,7 +9,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use rustix::time::{ClockId, clock_gettime};
 
 /// The kernel counts the time of ended children in hundredths of a second, on every architecture that Rust knows.
-pub(crate) const TICK: Duration = Duration::from_millis(10);
+const TICK: Duration = Duration::from_millis(10);
 
 /// Who runs where.
 #[derive(Debug, PartialEq)]
@@ -120,9 +120,14 @@ fn used() -> Duration {
 
 /// User and system time of ended children in `/proc/PID/stat`.
 fn children(stat: &str) -> Duration {
-    // The name of the program comes second, in brackets, and may have spaces. The times are the 16th and 17th fields.
+    cpu_time(stat, 16)
+}
+
+/// The sum of a user time in `/proc/PID/stat` and the system time behind it. Fields are counted from 1, as in proc(5).
+pub(crate) fn cpu_time(stat: &str, user_field: usize) -> Duration {
+    // The name of the program comes second, in brackets, and may have spaces.
     let (_, rest) = stat.rsplit_once(')').expect("a name in brackets");
-    let ticks = rest.split_whitespace().skip(13).take(2);
+    let ticks = rest.split_whitespace().skip(user_field - 3).take(2);
     let ticks: u32 = ticks
         .map(|ticks| ticks.parse::<u32>().expect("a number of ticks"))
         .sum();

@@ -60,14 +60,7 @@ pub(crate) fn written_to_disk() -> Option<u64> {
 
 /// CPU time of a process so far, also of threads that have ended.
 pub(crate) fn cpu_with_ended_threads(pid: u32) -> Duration {
-    let stat = read(&format!("/proc/{pid}/stat"));
-    // User and system time are the 14th and 15th fields, behind a name in brackets that may have spaces.
-    let (_, rest) = stat.rsplit_once(')').expect("a name in brackets");
-    let ticks = rest.split_whitespace().skip(11).take(2);
-    crate::cores::TICK
-        * ticks
-            .filter_map(|ticks| ticks.parse::<u32>().ok())
-            .sum::<u32>()
+    crate::cores::cpu_time(&read(&format!("/proc/{pid}/stat")), 14)
 }
 
 /// Bytes of all files below a directory. Files that are deleted meanwhile count as empty.
