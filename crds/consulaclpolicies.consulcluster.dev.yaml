@@ -37,10 +37,10 @@ spec:
         description: An ACL policy in a ConsulCluster.
         properties:
           spec:
-            description: An ACL policy of Consul.
+            description: A Consul ACL policy.
             properties:
               adopt:
-                description: 'Take over a policy that exists in Consul already. Default: false.'
+                description: 'Take over a policy that already exists in Consul. Default: false.'
                 type: boolean
               cluster:
                 description: Name of the ConsulCluster, in the same namespace. Cannot change.
@@ -48,7 +48,7 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot change: make another resource'
+                - message: 'cluster cannot change: create a new resource'
                   rule: self == oldSelf
               datacenters:
                 description: 'Datacenters in which the policy is valid. At most 64. Default: all.'
@@ -74,9 +74,7 @@ spec:
                 type: string
               manualChanges:
                 default: Revert
-                description: |-
-                  What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-                  `Revert`.
+                description: 'How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.'
                 enum:
                 - Revert
                 - Report
@@ -97,10 +95,10 @@ spec:
             - rules
             type: object
             x-kubernetes-validations:
-            - message: 'name cannot change: make another resource'
+            - message: 'name cannot change: create a new resource'
               rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
           status:
-            description: State of an object in Consul, and how it was recognised.
+            description: Observed state of an object in Consul.
             nullable: true
             properties:
               appliedGeneration:

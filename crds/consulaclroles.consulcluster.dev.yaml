@@ -37,10 +37,10 @@ spec:
         description: 'An ACL role in a ConsulCluster: policies and identities that several tokens share.'
         properties:
           spec:
-            description: An ACL role of Consul.
+            description: A Consul ACL role.
             properties:
               adopt:
-                description: 'Take over a role that exists in Consul already. Default: false.'
+                description: 'Take over a role that already exists in Consul. Default: false.'
                 type: boolean
               cluster:
                 description: Name of the ConsulCluster, in the same namespace. Cannot change.
@@ -48,7 +48,7 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot change: make another resource'
+                - message: 'cluster cannot change: create a new resource'
                   rule: self == oldSelf
               deletionPolicy:
                 default: Delete
@@ -66,9 +66,7 @@ spec:
                 type: string
               manualChanges:
                 default: Revert
-                description: |-
-                  What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-                  `Revert`.
+                description: 'How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.'
                 enum:
                 - Revert
                 - Report
@@ -136,10 +134,10 @@ spec:
             - cluster
             type: object
             x-kubernetes-validations:
-            - message: 'name cannot change: make another resource'
+            - message: 'name cannot change: create a new resource'
               rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
           status:
-            description: State of an object in Consul, and how it was recognised.
+            description: Observed state of an object in Consul.
             nullable: true
             properties:
               appliedGeneration:

@@ -37,7 +37,7 @@ spec:
         description: An ACL token in a ConsulCluster. Its secret ID is in a Secret, which is deleted with this resource.
         properties:
           spec:
-            description: An ACL token of Consul.
+            description: A Consul ACL token.
             properties:
               cluster:
                 description: Name of the ConsulCluster, in the same namespace. Cannot change.
@@ -45,7 +45,7 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot change: make another resource'
+                - message: 'cluster cannot change: create a new resource'
                   rule: self == oldSelf
               deletionPolicy:
                 default: Delete
@@ -74,8 +74,8 @@ spec:
               manualChanges:
                 default: Revert
                 description: |-
-                  What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-                  `Revert`. A deleted token is made again in both cases.
+                  How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`. A
+                  deleted token is recreated in both cases.
                 enum:
                 - Revert
                 - Report
@@ -153,14 +153,14 @@ spec:
             - cluster
             type: object
             x-kubernetes-validations:
-            - message: 'secretName cannot change: make another resource'
+            - message: 'secretName cannot change: create a new resource'
               rule: has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) || self.secretName == oldSelf.secretName)
             - message: expirationTTL must be at least 1m
               rule: '!has(self.expirationTTL) || duration(self.expirationTTL) >= duration(''1m'')'
-            - message: 'expirationTTL cannot change: make another resource'
+            - message: 'expirationTTL cannot change: create a new resource'
               rule: has(self.expirationTTL) == has(oldSelf.expirationTTL) && (!has(self.expirationTTL) || self.expirationTTL == oldSelf.expirationTTL)
           status:
-            description: State of an object in Consul, and how it was recognised.
+            description: Observed state of an object in Consul.
             nullable: true
             properties:
               appliedGeneration:

@@ -51,7 +51,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A cluster of Consul servers. The operator forms it once with Consul's manual bootstrap and then keeps it healthy.
+        description: A cluster of Consul servers. The operator bootstraps it once, following Consul's manual bootstrap procedure, and then keeps it healthy.
         properties:
           spec:
             description: 'Desired state of a Consul cluster: its servers and, optionally, client agents.'
@@ -74,8 +74,8 @@ spec:
                     properties:
                       key:
                         description: |-
-                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                          certificate authorities.
+                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                          certificates.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -593,16 +593,16 @@ spec:
                     type: object
                 type: object
               bootstrap:
-                description: What a new cluster starts with, other than a snapshot.
+                description: Initial data of a new cluster, from a source other than a snapshot.
                 nullable: true
                 properties:
                   from:
                     description: |-
-                      Another Consul cluster whose data is copied once, after the bootstrap and before this cluster
-                      becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the servers
-                      already have data. A failed one is tried again until it succeeds, also with a corrected field.
-                      After that, changes of the field have no effect. It can be removed, but not added to an
-                      existing cluster.
+                      Another Consul cluster whose data is copied once, after the bootstrap and before this
+                      cluster becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the
+                      servers already have data. A failed copy is retried until it succeeds; the field can be
+                      corrected meanwhile. After that, changes to the field have no effect. It can be removed, but
+                      not added to an existing cluster.
                     nullable: true
                     properties:
                       address:
@@ -614,8 +614,8 @@ spec:
                         type: string
                       caSecret:
                         description: |-
-                          Secret in this namespace with the certificate authorities that verify the other cluster, under
-                          `ca.crt`. Only for an https address. Default: the authorities in the agent image.
+                          Secret in this namespace with the CA certificates that verify the other cluster, under
+                          `ca.crt`. Only for an https address. Default: the CA certificates in the agent image.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -628,7 +628,7 @@ spec:
                         - All
                         type: string
                       datacenter:
-                        description: 'Datacenter to copy from. Default: that of the agent at the address.'
+                        description: 'Datacenter to copy from. Default: the datacenter of the agent at `address`.'
                         maxLength: 63
                         minLength: 1
                         nullable: true
@@ -644,9 +644,9 @@ spec:
                         type: string
                       tokenSecret:
                         description: |-
-                          Secret in this namespace with a token of the other cluster, under `token`. It needs the right
-                          to read everything that is copied; ACL tokens are only copied with `acl = "write"`. Default:
-                          no token.
+                          Secret in this namespace with a token of the other cluster, under `token`. It needs
+                          permission to read everything that is copied; ACL tokens are only copied with `acl =
+                          "write"`. Default: no token.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -811,9 +811,9 @@ spec:
               config:
                 description: |-
                   Additional agent configuration, with Consul's configuration keys, for all servers and
-                  clients. Keys that the operator sets are rejected. Running agents load changed settings that
-                  need no restart, such as `log_level`, `services` and `limits.request_limits`, within a minute
-                  or two. Any other change restarts the agents one at a time.
+                  clients. Keys that the operator sets are rejected. Running agents reload the reloadable
+                  settings, such as `log_level`, `services` and `limits.request_limits`, within a minute or
+                  two. Any other change restarts the agents one at a time.
                 properties:
                   addresses:
                     description: Set by the operator; not allowed here.
@@ -917,8 +917,8 @@ spec:
                     type: object
                   clusterIP:
                     description: |-
-                      Address of the Service, from the Kubernetes cluster's range for Services, so that CoreDNS
-                      can forward to it. Default: any free address. A change creates the Service again.
+                      Cluster IP of the Service, from the Service CIDR, so that CoreDNS can forward to it.
+                      Default: any free address. A change recreates the Service.
                     maxLength: 45
                     minLength: 2
                     nullable: true
@@ -943,13 +943,13 @@ spec:
                     description: Additional labels. Labels that the operator sets take precedence.
                     type: object
                   loadBalancerClass:
-                    description: As `service.loadBalancerClass`.
+                    description: Same as `service.loadBalancerClass`.
                     maxLength: 316
                     minLength: 1
                     nullable: true
                     type: string
                   loadBalancerSourceRanges:
-                    description: As `service.loadBalancerSourceRanges`.
+                    description: Same as `service.loadBalancerSourceRanges`.
                     items:
                       maxLength: 64
                       type: string
@@ -958,7 +958,7 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      Type of the Service. Default: `ClusterIP`, which is only reachable inside of the Kubernetes
+                      Type of the Service. Default: `ClusterIP`, which is only reachable inside the Kubernetes
                       cluster.
                     enum:
                     - ClusterIP
@@ -1048,8 +1048,8 @@ spec:
                     properties:
                       key:
                         description: |-
-                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                          certificate authorities.
+                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                          certificates.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -1066,13 +1066,13 @@ spec:
                 description: |-
                   Stop all agents and keep the volumes, for example to save the cost of the pods. Default:
                   false. It waits until all servers are healthy and no snapshot or restore is running. `false`
-                  starts the same cluster with all its data; other changes of the spec are taken up after
-                  that. Not allowed with `ephemeral`. `paused` takes precedence.
+                  starts the same cluster with all its data; other spec changes are applied after that. Not
+                  allowed with `ephemeral`. `paused` takes precedence.
                 type: boolean
               image:
                 description: |-
-                  Container image of the agents, with a tag or a digest. Default: the image that runs now, or
-                  for a new cluster the operator's `--agent-image`.
+                  Container image of the agents, with a tag or a digest. Default: the image currently in use,
+                  or for a new cluster the operator's `--agent-image`.
                 maxLength: 512
                 minLength: 1
                 nullable: true
@@ -1107,7 +1107,7 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations, beside those of `podMetadata`. Also of the Job that checks an image.
+                    description: Annotations in addition to those of `podMetadata`. They also apply to the image check Job.
                     type: object
                   env:
                     description: |-
@@ -1134,10 +1134,10 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Labels, beside those of `podMetadata`. Also of the Job that checks an image.
+                    description: Labels in addition to those of `podMetadata`. They also apply to the image check Job.
                     type: object
                   resources:
-                    description: CPU and memory, for Jobs whose resource has none of its own.
+                    description: Default CPU and memory requests and limits, for Jobs whose custom resource sets none.
                     nullable: true
                     properties:
                       claims:
@@ -1176,9 +1176,9 @@ spec:
                 type: object
               networkPolicy:
                 description: |-
-                  Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft
-                  and gossip ports. Default: false. The ports for HTTP and HTTPS, and that for DNS of clients and,
-                  with `dns`, of servers, stay open to everybody.
+                  Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and
+                  gossip ports. Default: false. The HTTP and HTTPS ports and the clients' DNS port stay open
+                  to all sources, as does the servers' DNS port if `dns` is set.
                 type: boolean
               nodePrefix:
                 description: |-
@@ -1196,10 +1196,10 @@ spec:
                 type: object
               openshift:
                 description: |-
-                  Let OpenShift choose the user and the groups of all pods, which its security context
-                  constraints demand: pods of the cluster, its snapshots and restores have no `runAsUser`,
-                  `runAsGroup` and `fsGroup`. Default: false. Elsewhere than on OpenShift, such pods cannot use
-                  their volumes. A change restarts the agents one at a time.
+                  Let OpenShift assign the user and groups of all pods, as its security context constraints
+                  require: the pods of the cluster and of its snapshots and restores omit `runAsUser`,
+                  `runAsGroup` and `fsGroup`. Default: false. Outside OpenShift, such pods cannot use their
+                  volumes. A change restarts the agents one at a time.
                 type: boolean
               paused:
                 description: 'Stop reconciling: the operator only observes and updates the status. Default: false.'
@@ -1246,7 +1246,7 @@ spec:
                       token:
                         description: |-
                           Any new value, for example the date: 1 to 64 letters, digits, `.`, `_` or `-`. Each value
-                          moves the data once and becomes part of the folder name.
+                          moves the data once and becomes part of the directory name.
                         maxLength: 64
                         minLength: 1
                         pattern: ^[A-Za-z0-9._-]+$
@@ -1258,7 +1258,7 @@ spec:
                   moveAsideSecondBootstrap:
                     default: true
                     description: |-
-                      Move the data of a server aside that accidentally bootstrapped a cluster of its own, so that
+                      Move aside the data of a server that accidentally bootstrapped a separate cluster, so that
                       it can join this one. Default: true. No data is deleted.
                     type: boolean
                   survivor:
@@ -1273,7 +1273,7 @@ spec:
                     description: |-
                       Confirms one recovery after the loss of a quorum, or the clone or move of another
                       ConsulCluster's volumes. Use the code that the condition `Stalled` shows. The code is only
-                      valid for that one situation, so a code that stays in the spec has no effect later.
+                      valid for that one situation, so a code left in the spec has no effect later.
                     maxLength: 128
                     minLength: 1
                     nullable: true
@@ -1281,8 +1281,8 @@ spec:
                 type: object
               resources:
                 description: |-
-                  CPU and memory requests and limits of each server. Running servers get a change without a
-                  restart where Kubernetes can do that. Otherwise they restart one at a time.
+                  CPU and memory requests and limits of each server. Running servers are resized in place
+                  where Kubernetes supports it. Otherwise they restart one at a time.
                 nullable: true
                 properties:
                   claims:
@@ -1343,12 +1343,14 @@ spec:
                             minLength: 1
                             type: string
                           path:
-                            description: 'Folder on the volume. It is created if it does not exist. Default: the root of the volume.'
+                            description: |-
+                              Directory on the volume. It is created if it does not exist. Default: the root of the
+                              volume.
                             maxLength: 256
                             pattern: ^([A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*)?$
                             type: string
                             x-kubernetes-validations:
-                            - message: pvc.path must not hold '..'
+                            - message: pvc.path must not contain '..'
                               rule: '!self.split(''/'').exists(part, part == ''..'')'
                         required:
                         - claimName
@@ -1365,14 +1367,14 @@ spec:
                             type: string
                           caSecretRef:
                             description: |-
-                              Secret with the certificate authorities that verify the S3 server, under `ca.crt`. Default:
-                              the authorities in the agent image.
+                              Secret with the CA certificates that verify the S3 server, under `ca.crt`. Default: the CA
+                              certificates in the agent image.
                             nullable: true
                             properties:
                               key:
                                 description: |-
-                                  Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                                  certificate authorities.
+                                  Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                                  certificates.
                                 maxLength: 253
                                 nullable: true
                                 type: string
@@ -1510,7 +1512,7 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      Type of the Service. Default: `ClusterIP`, which is only reachable inside of the Kubernetes
+                      Type of the Service. Default: `ClusterIP`, which is only reachable inside the Kubernetes
                       cluster.
                     enum:
                     - ClusterIP
@@ -1525,8 +1527,8 @@ spec:
                   rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
               serviceAccountName:
                 description: |-
-                  Existing ServiceAccount of all pods. Default: one without any rights, which the operator
-                  creates. Its token is not mounted. A change restarts the agents one at a time.
+                  Existing ServiceAccount of all pods. Default: one without any permissions, which the
+                  operator creates. Its token is not mounted. A change restarts the agents one at a time.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -1539,7 +1541,7 @@ spec:
                 items:
                   properties:
                     image:
-                      description: Its image, with a tag or a digest.
+                      description: Container image, with a tag or a digest.
                       maxLength: 1024
                       type: string
                     name:
@@ -1554,7 +1556,7 @@ spec:
                 maxItems: 8
                 type: array
                 x-kubernetes-validations:
-                - message: sidecars must not be named agent, as the container of the server is
+                - message: sidecars must not be named agent, which is the name of the server container
                   rule: self.all(c, c.name != 'agent')
               storage:
                 description: Persistent volumes of the servers.
@@ -1623,8 +1625,8 @@ spec:
                     properties:
                       key:
                         description: |-
-                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                          certificate authorities.
+                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                          certificates.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -1668,8 +1670,8 @@ spec:
                     properties:
                       key:
                         description: |-
-                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                          certificate authorities.
+                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                          certificates.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -1797,8 +1799,8 @@ spec:
                 properties:
                   checkImage:
                     description: |-
-                      Check another image with a short Job before the first server changes to it: that it can be
-                      pulled, accepts the configuration, and understands the data of the cluster. Default: true.
+                      Check a new image with a short Job before the first server is updated: the image must be
+                      pullable, accept the configuration, and support the cluster's data format. Default: true.
                     nullable: true
                     type: boolean
                   maxLag:
@@ -1830,8 +1832,9 @@ spec:
                 type: object
               volumeMounts:
                 description: |-
-                  Where all agents mount `volumes`, with the fields of `pod.spec.containers.volumeMounts`. At
-                  most 32. Folders in `/consul` are rejected. A change restarts the agents one at a time.
+                  Mounts of `volumes` in all agent containers, with the fields of
+                  `pod.spec.containers.volumeMounts`. At most 32. Paths under `/consul` are rejected. A change
+                  restarts the agents one at a time.
                 items:
                   properties:
                     mountPath:
@@ -1873,11 +1876,11 @@ spec:
                   rule: self.all(v, !(v.name in ['data', 'config', 'secure']))
             type: object
             x-kubernetes-validations:
-            - message: 'ephemeral storage is only for servers: 1'
+            - message: 'ephemeral storage is only allowed with servers: 1'
               rule: '!has(self.ephemeral) || !self.ephemeral || self.servers == 1'
             - message: ephemeral cannot change
               rule: (has(self.ephemeral) && self.ephemeral) == (has(oldSelf.ephemeral) && oldSelf.ephemeral)
-            - message: 'hibernate needs storage that outlives the pods: ephemeral data would be lost'
+            - message: 'hibernate needs persistent storage: ephemeral data would be lost'
               rule: '!(has(self.hibernate) && self.hibernate && has(self.ephemeral) && self.ephemeral)'
             - message: storage.storageClassName cannot change
               rule: '(has(self.storage) && has(self.storage.storageClassName) ? self.storage.storageClassName : '''') == (has(oldSelf.storage) && has(oldSelf.storage.storageClassName) ? oldSelf.storage.storageClassName : '''')'
@@ -1887,7 +1890,7 @@ spec:
               rule: '!has(self.restoreFrom) || (has(oldSelf.restoreFrom) && self.restoreFrom == oldSelf.restoreFrom)'
             - message: gossip encryption cannot be disabled again
               rule: '!has(oldSelf.gossip) || !oldSelf.gossip.enabled || (has(self.gossip) && self.gossip.enabled)'
-            - message: 'tls.secretRef is for mode: Secret, and required there'
+            - message: 'tls.secretRef is required with mode: Secret, and not allowed otherwise'
               rule: '!has(self.tls) || (self.tls.mode == ''Secret'') == has(self.tls.secretRef)'
             - message: tls.clientSecretRef is needed if there are client agents
               rule: '!has(self.tls) || self.tls.mode != ''Secret'' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))'
@@ -1895,7 +1898,7 @@ spec:
               rule: '!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)'
             - message: 'bootstrap.from is only used when the cluster is created: it can be corrected or removed, but not added'
               rule: '!has(self.bootstrap) || !has(self.bootstrap.from) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.from))'
-            - message: 'bootstrap.from is not allowed with restoreFrom: a new cluster starts with one of the two'
+            - message: 'bootstrap.from is not allowed with restoreFrom: set only one of them'
               rule: '!has(self.bootstrap) || !has(self.bootstrap.from) || !has(self.restoreFrom)'
           status:
             description: Observed state of a Consul cluster.
@@ -1934,9 +1937,9 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available` and
-                  `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`, which
-                  says what is impossible.
+                  Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available`
+                  and `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`,
+                  which lists objects that cannot be applied.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1987,9 +1990,9 @@ spec:
                     nullable: true
                     type: string
                   kinds:
-                    description: Numbers for each kind of object, as the last attempt reported them.
+                    description: Counts for each kind of object, as the last attempt reported them.
                     items:
-                      description: Numbers for one kind of object.
+                      description: Counts for one kind of object.
                       properties:
                         kind:
                           description: Kind, for example `keys` or `policies`.
@@ -1997,7 +2000,7 @@ spec:
                           type: string
                         leftOut:
                           default: 0
-                          description: Number that was left out on purpose.
+                          description: Number that was skipped intentionally.
                           format: int64
                           type: integer
                         total:
@@ -2019,7 +2022,7 @@ spec:
                     - kind
                     x-kubernetes-list-type: map
                   leftOut:
-                    description: The first objects that were left out, with the reason. The log of the Job has all of them.
+                    description: The first objects that were skipped, with the reason. The log of the Job has all of them.
                     items:
                       type: string
                     maxItems: 64
@@ -2031,7 +2034,7 @@ spec:
                     type: string
                   phase:
                     default: Pending
-                    description: '`Pending` while the copy has yet to start or to be tried again, `Running`, or `Completed`.'
+                    description: '`Pending` while the copy waits to start or to be retried, `Running`, or `Completed`.'
                     enum:
                     - Pending
                     - Running
@@ -2317,7 +2320,7 @@ spec:
             x-kubernetes-validations:
             - message: restored.phase cannot change after it is Completed or Failed
               rule: '!has(oldSelf.restored) || !(oldSelf.restored.phase in [''Completed'', ''Failed'']) || (has(self.restored) && self.restored.phase == oldSelf.restored.phase)'
-            - message: clusterID is written once
+            - message: clusterID cannot change once it is set
               rule: '!has(oldSelf.clusterID) || (has(self.clusterID) && (self.clusterID == oldSelf.clusterID || (has(self.replacedClusterID) && self.replacedClusterID == oldSelf.clusterID)))'
             - message: copied.phase cannot change after it is Completed
               rule: '!has(oldSelf.copied) || oldSelf.copied.phase != ''Completed'' || (has(self.copied) && self.copied.phase == ''Completed'')'

@@ -41,10 +41,10 @@ spec:
         description: 'A config entry in a ConsulCluster: service-defaults, service-intentions, proxy-defaults, service-router or any other kind.'
         properties:
           spec:
-            description: A config entry of Consul.
+            description: A Consul config entry.
             properties:
               adopt:
-                description: 'Take over a config entry that exists in Consul already. Default: false.'
+                description: 'Take over a config entry that already exists in Consul. Default: false.'
                 type: boolean
               cluster:
                 description: Name of the ConsulCluster, in the same namespace. Cannot change.
@@ -52,7 +52,7 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot change: make another resource'
+                - message: 'cluster cannot change: create a new resource'
                   rule: self == oldSelf
               deletionPolicy:
                 default: Delete
@@ -76,13 +76,11 @@ spec:
                 pattern: ^[a-z]+(-[a-z]+)*$
                 type: string
                 x-kubernetes-validations:
-                - message: 'kind cannot change: make another resource'
+                - message: 'kind cannot change: create a new resource'
                   rule: self == oldSelf
               manualChanges:
                 default: Revert
-                description: |-
-                  What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-                  `Revert`.
+                description: 'How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.'
                 enum:
                 - Revert
                 - Report
@@ -101,10 +99,10 @@ spec:
             - kind
             type: object
             x-kubernetes-validations:
-            - message: 'name cannot change: make another resource'
+            - message: 'name cannot change: create a new resource'
               rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
           status:
-            description: State of an object in Consul, and how it was recognised.
+            description: Observed state of an object in Consul.
             nullable: true
             properties:
               appliedGeneration:

@@ -61,12 +61,14 @@ spec:
                         minLength: 1
                         type: string
                       path:
-                        description: 'Folder on the volume. It is created if it does not exist. Default: the root of the volume.'
+                        description: |-
+                          Directory on the volume. It is created if it does not exist. Default: the root of the
+                          volume.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*)?$
                         type: string
                         x-kubernetes-validations:
-                        - message: pvc.path must not hold '..'
+                        - message: pvc.path must not contain '..'
                           rule: '!self.split(''/'').exists(part, part == ''..'')'
                     required:
                     - claimName
@@ -83,14 +85,14 @@ spec:
                         type: string
                       caSecretRef:
                         description: |-
-                          Secret with the certificate authorities that verify the S3 server, under `ca.crt`. Default:
-                          the authorities in the agent image.
+                          Secret with the CA certificates that verify the S3 server, under `ca.crt`. Default: the CA
+                          certificates in the agent image.
                         nullable: true
                         properties:
                           key:
                             description: |-
-                              Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                              certificate authorities.
+                              Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                              certificates.
                             maxLength: 253
                             nullable: true
                             type: string

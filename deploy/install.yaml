@@ -45,10 +45,10 @@ spec:
         description: An ACL policy in a ConsulCluster.
         properties:
           spec:
-            description: An ACL policy of Consul.
+            description: A Consul ACL policy.
             properties:
               adopt:
-                description: 'Take over a policy that exists in Consul already. Default: false.'
+                description: 'Take over a policy that already exists in Consul. Default: false.'
                 type: boolean
               cluster:
                 description: Name of the ConsulCluster, in the same namespace. Cannot change.
@@ -56,7 +56,7 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot change: make another resource'
+                - message: 'cluster cannot change: create a new resource'
                   rule: self == oldSelf
               datacenters:
                 description: 'Datacenters in which the policy is valid. At most 64. Default: all.'
@@ -82,9 +82,7 @@ spec:
                 type: string
               manualChanges:
                 default: Revert
-                description: |-
-                  What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-                  `Revert`.
+                description: 'How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.'
                 enum:
                 - Revert
                 - Report
@@ -105,10 +103,10 @@ spec:
             - rules
             type: object
             x-kubernetes-validations:
-            - message: 'name cannot change: make another resource'
+            - message: 'name cannot change: create a new resource'
               rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
           status:
-            description: State of an object in Consul, and how it was recognised.
+            description: Observed state of an object in Consul.
             nullable: true
             properties:
               appliedGeneration:
@@ -233,10 +231,10 @@ spec:
         description: 'An ACL role in a ConsulCluster: policies and identities that several tokens share.'
         properties:
           spec:
-            description: An ACL role of Consul.
+            description: A Consul ACL role.
             properties:
               adopt:
-                description: 'Take over a role that exists in Consul already. Default: false.'
+                description: 'Take over a role that already exists in Consul. Default: false.'
                 type: boolean
               cluster:
                 description: Name of the ConsulCluster, in the same namespace. Cannot change.
@@ -244,7 +242,7 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot change: make another resource'
+                - message: 'cluster cannot change: create a new resource'
                   rule: self == oldSelf
               deletionPolicy:
                 default: Delete
@@ -262,9 +260,7 @@ spec:
                 type: string
               manualChanges:
                 default: Revert
-                description: |-
-                  What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-                  `Revert`.
+                description: 'How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.'
                 enum:
                 - Revert
                 - Report
@@ -332,10 +328,10 @@ spec:
             - cluster
             type: object
             x-kubernetes-validations:
-            - message: 'name cannot change: make another resource'
+            - message: 'name cannot change: create a new resource'
               rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
           status:
-            description: State of an object in Consul, and how it was recognised.
+            description: Observed state of an object in Consul.
             nullable: true
             properties:
               appliedGeneration:
@@ -460,7 +456,7 @@ spec:
         description: An ACL token in a ConsulCluster. Its secret ID is in a Secret, which is deleted with this resource.
         properties:
           spec:
-            description: An ACL token of Consul.
+            description: A Consul ACL token.
             properties:
               cluster:
                 description: Name of the ConsulCluster, in the same namespace. Cannot change.
@@ -468,7 +464,7 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot change: make another resource'
+                - message: 'cluster cannot change: create a new resource'
                   rule: self == oldSelf
               deletionPolicy:
                 default: Delete
@@ -497,8 +493,8 @@ spec:
               manualChanges:
                 default: Revert
                 description: |-
-                  What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-                  `Revert`. A deleted token is made again in both cases.
+                  How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`. A
+                  deleted token is recreated in both cases.
                 enum:
                 - Revert
                 - Report
@@ -576,14 +572,14 @@ spec:
             - cluster
             type: object
             x-kubernetes-validations:
-            - message: 'secretName cannot change: make another resource'
+            - message: 'secretName cannot change: create a new resource'
               rule: has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) || self.secretName == oldSelf.secretName)
             - message: expirationTTL must be at least 1m
               rule: '!has(self.expirationTTL) || duration(self.expirationTTL) >= duration(''1m'')'
-            - message: 'expirationTTL cannot change: make another resource'
+            - message: 'expirationTTL cannot change: create a new resource'
               rule: has(self.expirationTTL) == has(oldSelf.expirationTTL) && (!has(self.expirationTTL) || self.expirationTTL == oldSelf.expirationTTL)
           status:
-            description: State of an object in Consul, and how it was recognised.
+            description: Observed state of an object in Consul.
             nullable: true
             properties:
               appliedGeneration:
@@ -722,7 +718,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A cluster of Consul servers. The operator forms it once with Consul's manual bootstrap and then keeps it healthy.
+        description: A cluster of Consul servers. The operator bootstraps it once, following Consul's manual bootstrap procedure, and then keeps it healthy.
         properties:
           spec:
             description: 'Desired state of a Consul cluster: its servers and, optionally, client agents.'
@@ -745,8 +741,8 @@ spec:
                     properties:
                       key:
                         description: |-
-                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                          certificate authorities.
+                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                          certificates.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -1264,16 +1260,16 @@ spec:
                     type: object
                 type: object
               bootstrap:
-                description: What a new cluster starts with, other than a snapshot.
+                description: Initial data of a new cluster, from a source other than a snapshot.
                 nullable: true
                 properties:
                   from:
                     description: |-
-                      Another Consul cluster whose data is copied once, after the bootstrap and before this cluster
-                      becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the servers
-                      already have data. A failed one is tried again until it succeeds, also with a corrected field.
-                      After that, changes of the field have no effect. It can be removed, but not added to an
-                      existing cluster.
+                      Another Consul cluster whose data is copied once, after the bootstrap and before this
+                      cluster becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the
+                      servers already have data. A failed copy is retried until it succeeds; the field can be
+                      corrected meanwhile. After that, changes to the field have no effect. It can be removed, but
+                      not added to an existing cluster.
                     nullable: true
                     properties:
                       address:
@@ -1285,8 +1281,8 @@ spec:
                         type: string
                       caSecret:
                         description: |-
-                          Secret in this namespace with the certificate authorities that verify the other cluster, under
-                          `ca.crt`. Only for an https address. Default: the authorities in the agent image.
+                          Secret in this namespace with the CA certificates that verify the other cluster, under
+                          `ca.crt`. Only for an https address. Default: the CA certificates in the agent image.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -1299,7 +1295,7 @@ spec:
                         - All
                         type: string
                       datacenter:
-                        description: 'Datacenter to copy from. Default: that of the agent at the address.'
+                        description: 'Datacenter to copy from. Default: the datacenter of the agent at `address`.'
                         maxLength: 63
                         minLength: 1
                         nullable: true
@@ -1315,9 +1311,9 @@ spec:
                         type: string
                       tokenSecret:
                         description: |-
-                          Secret in this namespace with a token of the other cluster, under `token`. It needs the right
-                          to read everything that is copied; ACL tokens are only copied with `acl = "write"`. Default:
-                          no token.
+                          Secret in this namespace with a token of the other cluster, under `token`. It needs
+                          permission to read everything that is copied; ACL tokens are only copied with `acl =
+                          "write"`. Default: no token.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -1482,9 +1478,9 @@ spec:
               config:
                 description: |-
                   Additional agent configuration, with Consul's configuration keys, for all servers and
-                  clients. Keys that the operator sets are rejected. Running agents load changed settings that
-                  need no restart, such as `log_level`, `services` and `limits.request_limits`, within a minute
-                  or two. Any other change restarts the agents one at a time.
+                  clients. Keys that the operator sets are rejected. Running agents reload the reloadable
+                  settings, such as `log_level`, `services` and `limits.request_limits`, within a minute or
+                  two. Any other change restarts the agents one at a time.
                 properties:
                   addresses:
                     description: Set by the operator; not allowed here.
@@ -1588,8 +1584,8 @@ spec:
                     type: object
                   clusterIP:
                     description: |-
-                      Address of the Service, from the Kubernetes cluster's range for Services, so that CoreDNS
-                      can forward to it. Default: any free address. A change creates the Service again.
+                      Cluster IP of the Service, from the Service CIDR, so that CoreDNS can forward to it.
+                      Default: any free address. A change recreates the Service.
                     maxLength: 45
                     minLength: 2
                     nullable: true
@@ -1614,13 +1610,13 @@ spec:
                     description: Additional labels. Labels that the operator sets take precedence.
                     type: object
                   loadBalancerClass:
-                    description: As `service.loadBalancerClass`.
+                    description: Same as `service.loadBalancerClass`.
                     maxLength: 316
                     minLength: 1
                     nullable: true
                     type: string
                   loadBalancerSourceRanges:
-                    description: As `service.loadBalancerSourceRanges`.
+                    description: Same as `service.loadBalancerSourceRanges`.
                     items:
                       maxLength: 64
                       type: string
@@ -1629,7 +1625,7 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      Type of the Service. Default: `ClusterIP`, which is only reachable inside of the Kubernetes
+                      Type of the Service. Default: `ClusterIP`, which is only reachable inside the Kubernetes
                       cluster.
                     enum:
                     - ClusterIP
@@ -1719,8 +1715,8 @@ spec:
                     properties:
                       key:
                         description: |-
-                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                          certificate authorities.
+                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                          certificates.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -1737,13 +1733,13 @@ spec:
                 description: |-
                   Stop all agents and keep the volumes, for example to save the cost of the pods. Default:
                   false. It waits until all servers are healthy and no snapshot or restore is running. `false`
-                  starts the same cluster with all its data; other changes of the spec are taken up after
-                  that. Not allowed with `ephemeral`. `paused` takes precedence.
+                  starts the same cluster with all its data; other spec changes are applied after that. Not
+                  allowed with `ephemeral`. `paused` takes precedence.
                 type: boolean
               image:
                 description: |-
-                  Container image of the agents, with a tag or a digest. Default: the image that runs now, or
-                  for a new cluster the operator's `--agent-image`.
+                  Container image of the agents, with a tag or a digest. Default: the image currently in use,
+                  or for a new cluster the operator's `--agent-image`.
                 maxLength: 512
                 minLength: 1
                 nullable: true
@@ -1778,7 +1774,7 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations, beside those of `podMetadata`. Also of the Job that checks an image.
+                    description: Annotations in addition to those of `podMetadata`. They also apply to the image check Job.
                     type: object
                   env:
                     description: |-
@@ -1805,10 +1801,10 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Labels, beside those of `podMetadata`. Also of the Job that checks an image.
+                    description: Labels in addition to those of `podMetadata`. They also apply to the image check Job.
                     type: object
                   resources:
-                    description: CPU and memory, for Jobs whose resource has none of its own.
+                    description: Default CPU and memory requests and limits, for Jobs whose custom resource sets none.
                     nullable: true
                     properties:
                       claims:
@@ -1847,9 +1843,9 @@ spec:
                 type: object
               networkPolicy:
                 description: |-
-                  Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft
-                  and gossip ports. Default: false. The ports for HTTP and HTTPS, and that for DNS of clients and,
-                  with `dns`, of servers, stay open to everybody.
+                  Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and
+                  gossip ports. Default: false. The HTTP and HTTPS ports and the clients' DNS port stay open
+                  to all sources, as does the servers' DNS port if `dns` is set.
                 type: boolean
               nodePrefix:
                 description: |-
@@ -1867,10 +1863,10 @@ spec:
                 type: object
               openshift:
                 description: |-
-                  Let OpenShift choose the user and the groups of all pods, which its security context
-                  constraints demand: pods of the cluster, its snapshots and restores have no `runAsUser`,
-                  `runAsGroup` and `fsGroup`. Default: false. Elsewhere than on OpenShift, such pods cannot use
-                  their volumes. A change restarts the agents one at a time.
+                  Let OpenShift assign the user and groups of all pods, as its security context constraints
+                  require: the pods of the cluster and of its snapshots and restores omit `runAsUser`,
+                  `runAsGroup` and `fsGroup`. Default: false. Outside OpenShift, such pods cannot use their
+                  volumes. A change restarts the agents one at a time.
                 type: boolean
               paused:
                 description: 'Stop reconciling: the operator only observes and updates the status. Default: false.'
@@ -1917,7 +1913,7 @@ spec:
                       token:
                         description: |-
                           Any new value, for example the date: 1 to 64 letters, digits, `.`, `_` or `-`. Each value
-                          moves the data once and becomes part of the folder name.
+                          moves the data once and becomes part of the directory name.
                         maxLength: 64
                         minLength: 1
                         pattern: ^[A-Za-z0-9._-]+$
@@ -1929,7 +1925,7 @@ spec:
                   moveAsideSecondBootstrap:
                     default: true
                     description: |-
-                      Move the data of a server aside that accidentally bootstrapped a cluster of its own, so that
+                      Move aside the data of a server that accidentally bootstrapped a separate cluster, so that
                       it can join this one. Default: true. No data is deleted.
                     type: boolean
                   survivor:
@@ -1944,7 +1940,7 @@ spec:
                     description: |-
                       Confirms one recovery after the loss of a quorum, or the clone or move of another
                       ConsulCluster's volumes. Use the code that the condition `Stalled` shows. The code is only
-                      valid for that one situation, so a code that stays in the spec has no effect later.
+                      valid for that one situation, so a code left in the spec has no effect later.
                     maxLength: 128
                     minLength: 1
                     nullable: true
@@ -1952,8 +1948,8 @@ spec:
                 type: object
               resources:
                 description: |-
-                  CPU and memory requests and limits of each server. Running servers get a change without a
-                  restart where Kubernetes can do that. Otherwise they restart one at a time.
+                  CPU and memory requests and limits of each server. Running servers are resized in place
+                  where Kubernetes supports it. Otherwise they restart one at a time.
                 nullable: true
                 properties:
                   claims:
@@ -2014,12 +2010,14 @@ spec:
                             minLength: 1
                             type: string
                           path:
-                            description: 'Folder on the volume. It is created if it does not exist. Default: the root of the volume.'
+                            description: |-
+                              Directory on the volume. It is created if it does not exist. Default: the root of the
+                              volume.
                             maxLength: 256
                             pattern: ^([A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*)?$
                             type: string
                             x-kubernetes-validations:
-                            - message: pvc.path must not hold '..'
+                            - message: pvc.path must not contain '..'
                               rule: '!self.split(''/'').exists(part, part == ''..'')'
                         required:
                         - claimName
@@ -2036,14 +2034,14 @@ spec:
                             type: string
                           caSecretRef:
                             description: |-
-                              Secret with the certificate authorities that verify the S3 server, under `ca.crt`. Default:
-                              the authorities in the agent image.
+                              Secret with the CA certificates that verify the S3 server, under `ca.crt`. Default: the CA
+                              certificates in the agent image.
                             nullable: true
                             properties:
                               key:
                                 description: |-
-                                  Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                                  certificate authorities.
+                                  Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                                  certificates.
                                 maxLength: 253
                                 nullable: true
                                 type: string
@@ -2181,7 +2179,7 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      Type of the Service. Default: `ClusterIP`, which is only reachable inside of the Kubernetes
+                      Type of the Service. Default: `ClusterIP`, which is only reachable inside the Kubernetes
                       cluster.
                     enum:
                     - ClusterIP
@@ -2196,8 +2194,8 @@ spec:
                   rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
               serviceAccountName:
                 description: |-
-                  Existing ServiceAccount of all pods. Default: one without any rights, which the operator
-                  creates. Its token is not mounted. A change restarts the agents one at a time.
+                  Existing ServiceAccount of all pods. Default: one without any permissions, which the
+                  operator creates. Its token is not mounted. A change restarts the agents one at a time.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -2210,7 +2208,7 @@ spec:
                 items:
                   properties:
                     image:
-                      description: Its image, with a tag or a digest.
+                      description: Container image, with a tag or a digest.
                       maxLength: 1024
                       type: string
                     name:
@@ -2225,7 +2223,7 @@ spec:
                 maxItems: 8
                 type: array
                 x-kubernetes-validations:
-                - message: sidecars must not be named agent, as the container of the server is
+                - message: sidecars must not be named agent, which is the name of the server container
                   rule: self.all(c, c.name != 'agent')
               storage:
                 description: Persistent volumes of the servers.
@@ -2294,8 +2292,8 @@ spec:
                     properties:
                       key:
                         description: |-
-                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                          certificate authorities.
+                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                          certificates.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -2339,8 +2337,8 @@ spec:
                     properties:
                       key:
                         description: |-
-                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                          certificate authorities.
+                          Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                          certificates.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -2468,8 +2466,8 @@ spec:
                 properties:
                   checkImage:
                     description: |-
-                      Check another image with a short Job before the first server changes to it: that it can be
-                      pulled, accepts the configuration, and understands the data of the cluster. Default: true.
+                      Check a new image with a short Job before the first server is updated: the image must be
+                      pullable, accept the configuration, and support the cluster's data format. Default: true.
                     nullable: true
                     type: boolean
                   maxLag:
@@ -2501,8 +2499,9 @@ spec:
                 type: object
               volumeMounts:
                 description: |-
-                  Where all agents mount `volumes`, with the fields of `pod.spec.containers.volumeMounts`. At
-                  most 32. Folders in `/consul` are rejected. A change restarts the agents one at a time.
+                  Mounts of `volumes` in all agent containers, with the fields of
+                  `pod.spec.containers.volumeMounts`. At most 32. Paths under `/consul` are rejected. A change
+                  restarts the agents one at a time.
                 items:
                   properties:
                     mountPath:
@@ -2544,11 +2543,11 @@ spec:
                   rule: self.all(v, !(v.name in ['data', 'config', 'secure']))
             type: object
             x-kubernetes-validations:
-            - message: 'ephemeral storage is only for servers: 1'
+            - message: 'ephemeral storage is only allowed with servers: 1'
               rule: '!has(self.ephemeral) || !self.ephemeral || self.servers == 1'
             - message: ephemeral cannot change
               rule: (has(self.ephemeral) && self.ephemeral) == (has(oldSelf.ephemeral) && oldSelf.ephemeral)
-            - message: 'hibernate needs storage that outlives the pods: ephemeral data would be lost'
+            - message: 'hibernate needs persistent storage: ephemeral data would be lost'
               rule: '!(has(self.hibernate) && self.hibernate && has(self.ephemeral) && self.ephemeral)'
             - message: storage.storageClassName cannot change
               rule: '(has(self.storage) && has(self.storage.storageClassName) ? self.storage.storageClassName : '''') == (has(oldSelf.storage) && has(oldSelf.storage.storageClassName) ? oldSelf.storage.storageClassName : '''')'
@@ -2558,7 +2557,7 @@ spec:
               rule: '!has(self.restoreFrom) || (has(oldSelf.restoreFrom) && self.restoreFrom == oldSelf.restoreFrom)'
             - message: gossip encryption cannot be disabled again
               rule: '!has(oldSelf.gossip) || !oldSelf.gossip.enabled || (has(self.gossip) && self.gossip.enabled)'
-            - message: 'tls.secretRef is for mode: Secret, and required there'
+            - message: 'tls.secretRef is required with mode: Secret, and not allowed otherwise'
               rule: '!has(self.tls) || (self.tls.mode == ''Secret'') == has(self.tls.secretRef)'
             - message: tls.clientSecretRef is needed if there are client agents
               rule: '!has(self.tls) || self.tls.mode != ''Secret'' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))'
@@ -2566,7 +2565,7 @@ spec:
               rule: '!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)'
             - message: 'bootstrap.from is only used when the cluster is created: it can be corrected or removed, but not added'
               rule: '!has(self.bootstrap) || !has(self.bootstrap.from) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.from))'
-            - message: 'bootstrap.from is not allowed with restoreFrom: a new cluster starts with one of the two'
+            - message: 'bootstrap.from is not allowed with restoreFrom: set only one of them'
               rule: '!has(self.bootstrap) || !has(self.bootstrap.from) || !has(self.restoreFrom)'
           status:
             description: Observed state of a Consul cluster.
@@ -2605,9 +2604,9 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available` and
-                  `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`, which
-                  says what is impossible.
+                  Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available`
+                  and `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`,
+                  which lists objects that cannot be applied.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2658,9 +2657,9 @@ spec:
                     nullable: true
                     type: string
                   kinds:
-                    description: Numbers for each kind of object, as the last attempt reported them.
+                    description: Counts for each kind of object, as the last attempt reported them.
                     items:
-                      description: Numbers for one kind of object.
+                      description: Counts for one kind of object.
                       properties:
                         kind:
                           description: Kind, for example `keys` or `policies`.
@@ -2668,7 +2667,7 @@ spec:
                           type: string
                         leftOut:
                           default: 0
-                          description: Number that was left out on purpose.
+                          description: Number that was skipped intentionally.
                           format: int64
                           type: integer
                         total:
@@ -2690,7 +2689,7 @@ spec:
                     - kind
                     x-kubernetes-list-type: map
                   leftOut:
-                    description: The first objects that were left out, with the reason. The log of the Job has all of them.
+                    description: The first objects that were skipped, with the reason. The log of the Job has all of them.
                     items:
                       type: string
                     maxItems: 64
@@ -2702,7 +2701,7 @@ spec:
                     type: string
                   phase:
                     default: Pending
-                    description: '`Pending` while the copy has yet to start or to be tried again, `Running`, or `Completed`.'
+                    description: '`Pending` while the copy waits to start or to be retried, `Running`, or `Completed`.'
                     enum:
                     - Pending
                     - Running
@@ -2988,7 +2987,7 @@ spec:
             x-kubernetes-validations:
             - message: restored.phase cannot change after it is Completed or Failed
               rule: '!has(oldSelf.restored) || !(oldSelf.restored.phase in [''Completed'', ''Failed'']) || (has(self.restored) && self.restored.phase == oldSelf.restored.phase)'
-            - message: clusterID is written once
+            - message: clusterID cannot change once it is set
               rule: '!has(oldSelf.clusterID) || (has(self.clusterID) && (self.clusterID == oldSelf.clusterID || (has(self.replacedClusterID) && self.replacedClusterID == oldSelf.clusterID)))'
             - message: copied.phase cannot change after it is Completed
               rule: '!has(oldSelf.copied) || oldSelf.copied.phase != ''Completed'' || (has(self.copied) && self.copied.phase == ''Completed'')'
@@ -3052,10 +3051,10 @@ spec:
         description: 'A config entry in a ConsulCluster: service-defaults, service-intentions, proxy-defaults, service-router or any other kind.'
         properties:
           spec:
-            description: A config entry of Consul.
+            description: A Consul config entry.
             properties:
               adopt:
-                description: 'Take over a config entry that exists in Consul already. Default: false.'
+                description: 'Take over a config entry that already exists in Consul. Default: false.'
                 type: boolean
               cluster:
                 description: Name of the ConsulCluster, in the same namespace. Cannot change.
@@ -3063,7 +3062,7 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot change: make another resource'
+                - message: 'cluster cannot change: create a new resource'
                   rule: self == oldSelf
               deletionPolicy:
                 default: Delete
@@ -3087,13 +3086,11 @@ spec:
                 pattern: ^[a-z]+(-[a-z]+)*$
                 type: string
                 x-kubernetes-validations:
-                - message: 'kind cannot change: make another resource'
+                - message: 'kind cannot change: create a new resource'
                   rule: self == oldSelf
               manualChanges:
                 default: Revert
-                description: |-
-                  What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-                  `Revert`.
+                description: 'How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.'
                 enum:
                 - Revert
                 - Report
@@ -3112,10 +3109,10 @@ spec:
             - kind
             type: object
             x-kubernetes-validations:
-            - message: 'name cannot change: make another resource'
+            - message: 'name cannot change: create a new resource'
               rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
           status:
-            description: State of an object in Consul, and how it was recognised.
+            description: Observed state of an object in Consul.
             nullable: true
             properties:
               appliedGeneration:
@@ -3304,12 +3301,14 @@ spec:
                             minLength: 1
                             type: string
                           path:
-                            description: 'Folder on the volume. It is created if it does not exist. Default: the root of the volume.'
+                            description: |-
+                              Directory on the volume. It is created if it does not exist. Default: the root of the
+                              volume.
                             maxLength: 256
                             pattern: ^([A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*)?$
                             type: string
                             x-kubernetes-validations:
-                            - message: pvc.path must not hold '..'
+                            - message: pvc.path must not contain '..'
                               rule: '!self.split(''/'').exists(part, part == ''..'')'
                         required:
                         - claimName
@@ -3326,14 +3325,14 @@ spec:
                             type: string
                           caSecretRef:
                             description: |-
-                              Secret with the certificate authorities that verify the S3 server, under `ca.crt`. Default:
-                              the authorities in the agent image.
+                              Secret with the CA certificates that verify the S3 server, under `ca.crt`. Default: the CA
+                              certificates in the agent image.
                             nullable: true
                             properties:
                               key:
                                 description: |-
-                                  Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                                  certificate authorities.
+                                  Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                                  certificates.
                                 maxLength: 253
                                 nullable: true
                                 type: string
@@ -3426,7 +3425,7 @@ spec:
             - source
             type: object
             x-kubernetes-validations:
-            - message: 'a ConsulRestore cannot be changed: make another one'
+            - message: 'a ConsulRestore cannot be changed: create a new one'
               rule: self == oldSelf
           status:
             description: Progress and result of a restore.
@@ -3515,7 +3514,7 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: jobUID is written once
+            - message: jobUID cannot change once it is set
               rule: '!has(oldSelf.jobUID) || (has(self.jobUID) && self.jobUID == oldSelf.jobUID)'
             - message: the phase cannot change after the restore is Completed or Failed
               rule: '!(oldSelf.phase in [''Completed'', ''Failed'']) || self.phase == oldSelf.phase'
@@ -3597,12 +3596,14 @@ spec:
                         minLength: 1
                         type: string
                       path:
-                        description: 'Folder on the volume. It is created if it does not exist. Default: the root of the volume.'
+                        description: |-
+                          Directory on the volume. It is created if it does not exist. Default: the root of the
+                          volume.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*)?$
                         type: string
                         x-kubernetes-validations:
-                        - message: pvc.path must not hold '..'
+                        - message: pvc.path must not contain '..'
                           rule: '!self.split(''/'').exists(part, part == ''..'')'
                     required:
                     - claimName
@@ -3619,14 +3620,14 @@ spec:
                         type: string
                       caSecretRef:
                         description: |-
-                          Secret with the certificate authorities that verify the S3 server, under `ca.crt`. Default:
-                          the authorities in the agent image.
+                          Secret with the CA certificates that verify the S3 server, under `ca.crt`. Default: the CA
+                          certificates in the agent image.
                         nullable: true
                         properties:
                           key:
                             description: |-
-                              Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                              certificate authorities.
+                              Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                              certificates.
                             maxLength: 253
                             nullable: true
                             type: string
@@ -3740,7 +3741,7 @@ spec:
             - destination
             type: object
             x-kubernetes-validations:
-            - message: 'a ConsulSnapshot cannot be changed: make another one'
+            - message: 'a ConsulSnapshot cannot be changed: create a new one'
               rule: self == oldSelf
           status:
             description: Progress and result of a snapshot.
@@ -3917,12 +3918,14 @@ spec:
                         minLength: 1
                         type: string
                       path:
-                        description: 'Folder on the volume. It is created if it does not exist. Default: the root of the volume.'
+                        description: |-
+                          Directory on the volume. It is created if it does not exist. Default: the root of the
+                          volume.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*)?$
                         type: string
                         x-kubernetes-validations:
-                        - message: pvc.path must not hold '..'
+                        - message: pvc.path must not contain '..'
                           rule: '!self.split(''/'').exists(part, part == ''..'')'
                     required:
                     - claimName
@@ -3939,14 +3942,14 @@ spec:
                         type: string
                       caSecretRef:
                         description: |-
-                          Secret with the certificate authorities that verify the S3 server, under `ca.crt`. Default:
-                          the authorities in the agent image.
+                          Secret with the CA certificates that verify the S3 server, under `ca.crt`. Default: the CA
+                          certificates in the agent image.
                         nullable: true
                         properties:
                           key:
                             description: |-
-                              Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-                              certificate authorities.
+                              Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+                              certificates.
                             maxLength: 253
                             nullable: true
                             type: string
@@ -4239,7 +4242,7 @@ rules:
       - consulsnapshots/finalizers
       - consulrestores/finalizers
     verbs: [update]
-  # Consul's own objects. Their finalizers are part of the resource itself.
+  # Config entries and ACL objects. Their finalizers are part of the resource itself.
   - apiGroups: [consulcluster.dev]
     resources: [consulconfigentries, consulaclpolicies, consulaclroles, consulacltokens]
     verbs: [get, list, watch, patch]
@@ -4257,7 +4260,7 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets, daemonsets]
     verbs: [get, list, watch, create, patch, delete]
-  # Servers get changed resources while they run, and then another label.
+  # Servers are resized in place, and then relabeled.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, delete]
@@ -4278,7 +4281,7 @@ rules:
   # Secrets of the clusters, and those that a spec refers to. Never listed or watched.
   - apiGroups: [""]
     resources: [secrets]
-    # OpenShift's API server lets only those change an owner who may delete the object.
+    # On OpenShift, changing an owner reference requires the delete permission.
     verbs: [get, create, patch, delete]
   - apiGroups: [""]
     resources: [services]
@@ -4326,7 +4329,7 @@ rules:
     resources: [consulclusters/scale]
     verbs: [get]
 ---
-# Includes restores, spec.recovery and ACL tokens: holders of edit can already delete the volumes and read the
+# Includes restores, spec.recovery and ACL tokens: users with edit can already delete the volumes and read the
 # management token.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

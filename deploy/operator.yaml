@@ -44,7 +44,7 @@ rules:
       - consulsnapshots/finalizers
       - consulrestores/finalizers
     verbs: [update]
-  # Consul's own objects. Their finalizers are part of the resource itself.
+  # Config entries and ACL objects. Their finalizers are part of the resource itself.
   - apiGroups: [consulcluster.dev]
     resources: [consulconfigentries, consulaclpolicies, consulaclroles, consulacltokens]
     verbs: [get, list, watch, patch]
@@ -62,7 +62,7 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets, daemonsets]
     verbs: [get, list, watch, create, patch, delete]
-  # Servers get changed resources while they run, and then another label.
+  # Servers are resized in place, and then relabeled.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, delete]
@@ -83,7 +83,7 @@ rules:
   # Secrets of the clusters, and those that a spec refers to. Never listed or watched.
   - apiGroups: [""]
     resources: [secrets]
-    # OpenShift's API server lets only those change an owner who may delete the object.
+    # On OpenShift, changing an owner reference requires the delete permission.
     verbs: [get, create, patch, delete]
   - apiGroups: [""]
     resources: [services]
@@ -131,7 +131,7 @@ rules:
     resources: [consulclusters/scale]
     verbs: [get]
 ---
-# Includes restores, spec.recovery and ACL tokens: holders of edit can already delete the volumes and read the
+# Includes restores, spec.recovery and ACL tokens: users with edit can already delete the volumes and read the
 # management token.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: consulcluster-operator
-description: Forms clusters of Consul servers by the documented manual bootstrap, once, and keeps them healthy
+description: Kubernetes operator that bootstraps Consul-compatible clusters and keeps them healthy
 type: application
 version: 0.3.0
 appVersion: "0.3.0"

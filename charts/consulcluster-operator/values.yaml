@@ -36,7 +36,7 @@ openshift:
   enabled: false
 
 userRoles:
-  # Add the custom resources to Kubernetes' roles view, edit and admin, with two ClusterRoles. Default: as crds.install.
+  # Add the custom resources to the built-in roles view, edit and admin (aggregated ClusterRoles). Default: same as crds.install.
   create: null
 
 serviceAccount:

@@ -3,7 +3,7 @@
 
 data_dir = "/var/lib/consulcluster-agent"
 
-# The servers form a cluster as soon as three know each other.
+# The servers form a cluster as soon as three have joined.
 server           = true
 bootstrap_expect = 3
 retry_join       = ["server-1.example.com", "server-2.example.com", "server-3.example.com"]

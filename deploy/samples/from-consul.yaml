@@ -1,6 +1,6 @@
-# Three servers that start with the data of a running Consul cluster. Nothing is written to that one. Create both Secrets
-# first: `token` with a management token of Consul, and `ca.crt` with the authority of its certificates. Without ACLs or
-# TLS, leave out the line. docs/migration.md describes the whole move.
+# Three servers that start with the data of a running Consul cluster. That cluster is only read. Create both Secrets
+# first: `token` with a management token of Consul, and `ca.crt` with its CA certificate. Without ACLs or
+# TLS, leave out the line. docs/migration.md describes the migration.
 apiVersion: consulcluster.dev/v1alpha1
 kind: ConsulCluster
 metadata:

@@ -1,4 +1,4 @@
-# Opens the HTTP API of three-servers through a Gateway called "public". Needs the Gateway API 1.4 or later. Requests still
+# Exposes the HTTP API of three-servers through a Gateway called "public". Needs the Gateway API 1.4 or later. Requests still
 # need a token.
 #
 # The Gateway speaks HTTPS to the servers and checks their certificate. Create the ConfigMap first, from the cluster's ca.crt:

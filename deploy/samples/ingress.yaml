@@ -1,4 +1,4 @@
-# Opens the HTTP API of three-servers to the outside, through its HTTPS port. Requests still need a token.
+# Exposes the HTTP API of three-servers to the outside, through its HTTPS port. Requests still need a token.
 #
 # The annotations are those of ingress-nginx: it speaks HTTPS to the servers and checks their certificate. Create the
 # Secret first, from the cluster's ca.crt, and replace "default" by the namespace of both:

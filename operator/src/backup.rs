@@ -86,7 +86,7 @@ pub(crate) fn hibernates(cluster: &ConsulCluster) -> bool {
 
 /// Message for what has to wait until a cluster wakes up.
 fn hibernated(name: &str) -> String {
-    format!("the cluster \"{name}\" hibernates; set its spec.hibernate to false to wake it")
+    format!("the cluster \"{name}\" is hibernated; set its spec.hibernate to false to wake it")
 }
 
 /// Phase, reason and message for the status of a resource.

@@ -278,7 +278,7 @@ fn on_error(object: Arc<ObjectMetadata>, error: &Error, worker: Arc<Worker>) -> 
         requeue::failed(failures)
     };
     let delay = delay.max(error.retry_after());
-    tracing::debug!(namespace = key.0, cluster = key.1, %error, ?delay, "again later");
+    tracing::debug!(namespace = key.0, cluster = key.1, %error, ?delay, "requeued");
     Action::requeue(delay)
 }
 

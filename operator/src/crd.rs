@@ -120,7 +120,7 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     category = "all",
     namespaced,
     derive = "PartialEq",
-    doc = "A cluster of Consul servers. The operator forms it once with Consul's manual bootstrap and then keeps it healthy.",
+    doc = "A cluster of Consul servers. The operator bootstraps it once, following Consul's manual bootstrap procedure, and then keeps it healthy.",
     status = "ConsulClusterStatus",
     scale(
         spec_replicas_path = ".spec.servers",
@@ -142,9 +142,9 @@ pub const OPERATOR_KEYS: [&str; 20] = [
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
-    validation = Rule::new("!has(self.ephemeral) || !self.ephemeral || self.servers == 1").message("ephemeral storage is only for servers: 1"),
+    validation = Rule::new("!has(self.ephemeral) || !self.ephemeral || self.servers == 1").message("ephemeral storage is only allowed with servers: 1"),
     validation = Rule::new("(has(self.ephemeral) && self.ephemeral) == (has(oldSelf.ephemeral) && oldSelf.ephemeral)").message("ephemeral cannot change"),
-    validation = Rule::new("!(has(self.hibernate) && self.hibernate && has(self.ephemeral) && self.ephemeral)").message("hibernate needs storage that outlives the pods: ephemeral data would be lost"),
+    validation = Rule::new("!(has(self.hibernate) && self.hibernate && has(self.ephemeral) && self.ephemeral)").message("hibernate needs persistent storage: ephemeral data would be lost"),
     // On the spec and not on the fields: the API server does not run a transition rule of a field
     // that is removed and set again. There is none for storage.size, which can return to the size
     // of the volumes if they may not grow. Only the operator sees them.
@@ -152,11 +152,11 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     validation = Rule::new("has(self.nodePrefix) == has(oldSelf.nodePrefix) && (!has(self.nodePrefix) || self.nodePrefix == oldSelf.nodePrefix)").message("nodePrefix cannot change"),
     validation = Rule::new("!has(self.restoreFrom) || (has(oldSelf.restoreFrom) && self.restoreFrom == oldSelf.restoreFrom)").message("restoreFrom is only used when the cluster is created: it can be removed, but not set or changed"),
     validation = Rule::new("!has(oldSelf.gossip) || !oldSelf.gossip.enabled || (has(self.gossip) && self.gossip.enabled)").message("gossip encryption cannot be disabled again"),
-    validation = Rule::new("!has(self.tls) || (self.tls.mode == 'Secret') == has(self.tls.secretRef)").message("tls.secretRef is for mode: Secret, and required there"),
+    validation = Rule::new("!has(self.tls) || (self.tls.mode == 'Secret') == has(self.tls.secretRef)").message("tls.secretRef is required with mode: Secret, and not allowed otherwise"),
     validation = Rule::new("!has(self.tls) || self.tls.mode != 'Secret' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))").message("tls.clientSecretRef is needed if there are client agents"),
     validation = Rule::new("!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)").message("restoreFrom needs a snapshot, or a destination and a file"),
     validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.from) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.from))").message("bootstrap.from is only used when the cluster is created: it can be corrected or removed, but not added"),
-    validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.from) || !has(self.restoreFrom)").message("bootstrap.from is not allowed with restoreFrom: a new cluster starts with one of the two")
+    validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.from) || !has(self.restoreFrom)").message("bootstrap.from is not allowed with restoreFrom: set only one of them")
 )]
 pub struct ConsulClusterSpec {
     /// Number of servers: 1, 3, 5 or 7. Default: 3. One server has no fault tolerance. It can
@@ -182,9 +182,9 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub client_daemon_set: bool,
 
-    /// Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft
-    /// and gossip ports. Default: false. The ports for HTTP and HTTPS, and that for DNS of clients and,
-    /// with `dns`, of servers, stay open to everybody.
+    /// Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and
+    /// gossip ports. Default: false. The HTTP and HTTPS ports and the clients' DNS port stay open
+    /// to all sources, as does the servers' DNS port if `dns` is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub network_policy: bool,
 
@@ -193,10 +193,10 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disruption_budget: Option<bool>,
 
-    /// Let OpenShift choose the user and the groups of all pods, which its security context
-    /// constraints demand: pods of the cluster, its snapshots and restores have no `runAsUser`,
-    /// `runAsGroup` and `fsGroup`. Default: false. Elsewhere than on OpenShift, such pods cannot use
-    /// their volumes. A change restarts the agents one at a time.
+    /// Let OpenShift assign the user and groups of all pods, as its security context constraints
+    /// require: the pods of the cluster and of its snapshots and restores omit `runAsUser`,
+    /// `runAsGroup` and `fsGroup`. Default: false. Outside OpenShift, such pods cannot use their
+    /// volumes. A change restarts the agents one at a time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub openshift: bool,
 
@@ -208,8 +208,8 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<Dns>,
 
-    /// Container image of the agents, with a tag or a digest. Default: the image that runs now, or
-    /// for a new cluster the operator's `--agent-image`.
+    /// Container image of the agents, with a tag or a digest. Default: the image currently in use,
+    /// or for a new cluster the operator's `--agent-image`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
@@ -224,8 +224,8 @@ pub struct ConsulClusterSpec {
     #[schemars(length(max = 16))]
     pub image_pull_secrets: Vec<LocalObjectReference>,
 
-    /// Existing ServiceAccount of all pods. Default: one without any rights, which the operator
-    /// creates. Its token is not mounted. A change restarts the agents one at a time.
+    /// Existing ServiceAccount of all pods. Default: one without any permissions, which the
+    /// operator creates. Its token is not mounted. A change restarts the agents one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
@@ -262,9 +262,9 @@ pub struct ConsulClusterSpec {
     pub ephemeral: bool,
 
     /// Additional agent configuration, with Consul's configuration keys, for all servers and
-    /// clients. Keys that the operator sets are rejected. Running agents load changed settings that
-    /// need no restart, such as `log_level`, `services` and `limits.request_limits`, within a minute
-    /// or two. Any other change restarts the agents one at a time.
+    /// clients. Keys that the operator sets are rejected. Running agents reload the reloadable
+    /// settings, such as `log_level`, `services` and `limits.request_limits`, within a minute or
+    /// two. Any other change restarts the agents one at a time.
     #[serde(
         default,
         skip_serializing_if = "serde_json::Map::is_empty",
@@ -297,8 +297,9 @@ pub struct ConsulClusterSpec {
     #[schemars(schema_with = "pods::volumes")]
     pub volumes: Vec<KubernetesObject>,
 
-    /// Where all agents mount `volumes`, with the fields of `pod.spec.containers.volumeMounts`. At
-    /// most 32. Folders in `/consul` are rejected. A change restarts the agents one at a time.
+    /// Mounts of `volumes` in all agent containers, with the fields of
+    /// `pod.spec.containers.volumeMounts`. At most 32. Paths under `/consul` are rejected. A change
+    /// restarts the agents one at a time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "pods::volume_mounts")]
     pub volume_mounts: Vec<KubernetesObject>,
@@ -310,8 +311,8 @@ pub struct ConsulClusterSpec {
     #[schemars(schema_with = "pods::sidecars")]
     pub sidecars: Vec<KubernetesObject>,
 
-    /// CPU and memory requests and limits of each server. Running servers get a change without a
-    /// restart where Kubernetes can do that. Otherwise they restart one at a time.
+    /// CPU and memory requests and limits of each server. Running servers are resized in place
+    /// where Kubernetes supports it. Otherwise they restart one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
 
@@ -373,7 +374,7 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreSource>,
 
-    /// What a new cluster starts with, other than a snapshot.
+    /// Initial data of a new cluster, from a source other than a snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
@@ -392,8 +393,8 @@ pub struct ConsulClusterSpec {
 
     /// Stop all agents and keep the volumes, for example to save the cost of the pods. Default:
     /// false. It waits until all servers are healthy and no snapshot or restore is running. `false`
-    /// starts the same cluster with all its data; other changes of the spec are taken up after
-    /// that. Not allowed with `ephemeral`. `paused` takes precedence.
+    /// starts the same cluster with all its data; other spec changes are applied after that. Not
+    /// allowed with `ephemeral`. `paused` takes precedence.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hibernate: bool,
 }

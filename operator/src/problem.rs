@@ -126,7 +126,7 @@ impl Problem {
         Problem {
             kind: ProblemKind::ForeignObject,
             object,
-            message: format!("{BELONGS}{owner}, not to this ConsulCluster, and is left as it is"),
+            message: format!("{BELONGS}{owner}, not to this ConsulCluster, and is left unchanged"),
             remedy: "rename or delete it, or give the cluster another name".to_owned(),
             blocks,
         }
@@ -138,7 +138,7 @@ impl Problem {
             kind: ProblemKind::ForeignObject,
             object: format!("PersistentVolumeClaim {claim}"),
             message: format!(
-                "{BELONGS}another application, as its labels say, and the volume is not used"
+                "{BELONGS}another application, according to its labels, and the volume is not used"
             ),
             remedy: format!(
                 "give the cluster another name, or, if the volume is meant for this cluster, label the claim {label}"
@@ -153,7 +153,7 @@ impl Problem {
             kind: ProblemKind::ForeignObject,
             object: format!("PersistentVolumeClaim {claim}"),
             message: format!(
-                "an earlier ConsulCluster left it with the StorageClass \"{class}\", and it never had a volume"
+                "an earlier ConsulCluster left it with the StorageClass \"{class}\", and it was never bound to a volume"
             ),
             remedy: format!("delete it with: kubectl --namespace {namespace} delete pvc {claim}"),
             blocks: Blocks::Servers,
@@ -165,9 +165,10 @@ impl Problem {
         Problem {
             kind: ProblemKind::Refused,
             object,
-            message: format!("the API server refuses it: {}", one_line(refusal)),
-            remedy: "change what refuses it, such as a quota, a policy or a missing right"
-                .to_owned(),
+            message: format!("the API server rejected it: {}", one_line(refusal)),
+            remedy:
+                "fix the cause, such as a quota, an admission policy or a missing RBAC permission"
+                    .to_owned(),
             blocks,
         }
     }
@@ -211,7 +212,7 @@ impl Problem {
     ) -> Self {
         let remedy = match needs_restart {
             true => {
-                "restart the servers with kubectl rollout restart, since the storage driver resizes only at a start"
+                "restart the servers with kubectl rollout restart, since the storage driver resizes only when a pod starts"
             }
             false => "read the Events of the claim and the log of the storage driver",
         };
@@ -276,7 +277,7 @@ mod tests {
         };
         assert_eq!(
             service(Some("Deployment shop")),
-            "Service web: it belongs to Deployment shop, not to this ConsulCluster, and is left as it is; \
+            "Service web: it belongs to Deployment shop, not to this ConsulCluster, and is left unchanged; \
              rename or delete it, or give the cluster another name"
         );
         assert!(service(None).contains("belongs to another application,"));
@@ -286,7 +287,7 @@ mod tests {
             Blocks::Nothing,
         );
         let text = refused.to_string();
-        assert!(text.contains("denied: no services here; change"), "{text}");
+        assert!(text.contains("denied: no services here; fix"), "{text}");
         let long = Problem::refused("Service web".into(), &"x".repeat(9000), Blocks::Nothing);
         assert!(long.to_string().len() < 700);
     }

@@ -96,7 +96,7 @@ pub(crate) fn add_problems(
     let steady = all.find(|c| c.type_ == condition::RECONCILING && c.reason == "UpToDate");
     if let (Some(steady), false) = (steady, problems.is_empty()) {
         let message = format!(
-            "steady: the cluster matches the spec, except for what the condition {} says",
+            "steady: the cluster matches the spec, except as reported in the condition {}",
             condition::OBJECTS_APPLIED
         );
         steady.message.clone_from(&message);

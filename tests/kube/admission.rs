@@ -80,7 +80,7 @@ fn every_invalid_cluster_is_refused_with_a_sentence_that_names_the_field() {
         (
             "c",
             json!({"tls": {"mode": "Secret"}}),
-            &["tls.secretRef is for mode: Secret"],
+            &["tls.secretRef is required with mode: Secret"],
         ),
         (
             "c",
@@ -279,7 +279,10 @@ fn the_cluster_id_cannot_be_changed_or_removed() {
             .kube
             .patch(&path, &id(other.clone()))
             .expect_err(&format!("{other} was accepted"));
-        assert!(error.message.contains("written once"), "{error}");
+        assert!(
+            error.message.contains("cannot change once it is set"),
+            "{error}"
+        );
     }
 }
 

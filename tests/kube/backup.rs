@@ -214,7 +214,7 @@ fn invalid_schedules_snapshots_and_changes_are_rejected() {
         .kube
         .patch(&Resource::SNAPSHOTS.one(&env.namespace, "now"), &change)
         .expect_err("a change is accepted");
-    assert!(error.to_string().contains("make another one"), "{error}");
+    assert!(error.to_string().contains("create a new one"), "{error}");
     let both = json!({"cluster": "c", "destination": {"pvc": {"claimName": "keep"}, "s3": {"bucket": "keep", "credentialsSecret": "keys"}}});
     let object = json!({
         "apiVersion": "consulcluster.dev/v1alpha1", "kind": "ConsulSnapshot", "metadata": {"name": "both"}, "spec": both,

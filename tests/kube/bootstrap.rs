@@ -117,10 +117,10 @@ fn expected_events(servers: usize) -> Vec<Vec<String>> {
         let steps = vec![
             "StartServers: ".to_owned(),
             format!(
-                "ServerStarted: c-server-{other} runs with -server, without -bootstrap, and does not lead"
+                "ServerStarted: c-server-{other} runs with -server, without -bootstrap, and is not the leader"
             ),
             format!("ServerJoined: c-server-{other} joined, seen by c-server-0"),
-            format!("PeerAdded: c-server-0 added c-server-{other} as a peer with a vote"),
+            format!("PeerAdded: c-server-0 added c-server-{other} as a voter"),
             verified.clone(),
         ];
         sequences.push([first.clone(), steps, end.clone()].concat());

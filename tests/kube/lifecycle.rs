@@ -268,7 +268,7 @@ fn a_lost_quorum_is_recovered_with_the_token_of_the_condition() {
     let token = wait_for("a recovery token", || env.recovery_token("c"));
     let stalled = env.condition("c", "Stalled", "True").unwrap_or_default();
     let text = stalled["message"].as_str().unwrap_or_default();
-    assert!(text.contains("c-server-0, which has most"), "{text}");
+    assert!(text.contains("c-server-0, which has the longest"), "{text}");
     env.apply("c", json!({"servers": 3, "recovery": {"token": token}}));
     let after = env.wait_ready("c");
     assert_eq!(before["status"]["clusterID"], after["status"]["clusterID"]);

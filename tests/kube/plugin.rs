@@ -199,7 +199,7 @@ fn the_plugin_takes_snapshots_pauses_and_restarts() {
     env.wait_ready("c");
     let spec = |field: &str| -> Value { env.get("c").expect("it is there")["spec"][field].clone() };
 
-    plugin.assert_fails_with(&["ui"], "is off; to turn it on");
+    plugin.assert_fails_with(&["ui"], "is disabled; to enable it");
     plugin.assert_fails_with(&["snapshot"], "no destination");
     plugin.assert_fails_with(
         &["snapshot", "--like", "nightly"],
@@ -222,7 +222,7 @@ fn the_plugin_takes_snapshots_pauses_and_restarts() {
             .run_ok(&["pause"])
             .contains("paused: the operator observes only")
     );
-    assert!(plugin.run_ok(&["pause", "c"]).contains("paused already"));
+    assert!(plugin.run_ok(&["pause", "c"]).contains("already paused"));
     assert_eq!(spec("paused"), true);
     for verb in ["restart", "hibernate", "wake"] {
         plugin.assert_fails_with(&[verb], "is paused; run");
@@ -232,7 +232,7 @@ fn the_plugin_takes_snapshots_pauses_and_restarts() {
     assert_ne!(spec("paused"), true);
 
     let before = env.server_uids("c");
-    assert!(plugin.run_ok(&["restart"]).contains("one after another"));
+    assert!(plugin.run_ok(&["restart"]).contains("one at a time"));
     env.wait_replaced("c", &before);
     let restarted_at = wait_for("the annotation", || {
         let annotation =
@@ -247,10 +247,10 @@ fn the_plugin_takes_snapshots_pauses_and_restarts() {
         "{restarted_at}"
     );
 
-    assert!(plugin.run_ok(&["wake"]).contains("does not hibernate"));
+    assert!(plugin.run_ok(&["wake"]).contains("not hibernated"));
     assert!(plugin.run_ok(&["hibernate"]).contains("data is kept"));
     assert_eq!(spec("hibernate"), true);
-    plugin.assert_fails_with(&["restart"], "hibernates; run");
+    plugin.assert_fails_with(&["restart"], "is hibernated; run");
     assert!(plugin.run_ok(&["wake"]).contains("waking up"));
     assert_ne!(spec("hibernate"), true);
 }

@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'ConsulCluster {{ $labels.namespace }}/{{ $labels.cluster }} has no leader with a quorum'
-          description: No write is accepted. `kubectl consulcluster status` shows which servers are missing and what the operator waits for.
+          description: Writes fail. `kubectl consulcluster status` shows which servers are missing and what the operator waits for.
       - alert: ConsulClusterStalled
         expr: operator_cluster_stalled == 1
         for: 2m
@@ -29,15 +29,15 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: 'Something that the spec of {{ $labels.namespace }}/{{ $labels.cluster }} asks for is impossible'
-          description: The condition ObjectsApplied names each object and what to do. Everything else goes on.
+          summary: 'Some objects of ConsulCluster {{ $labels.namespace }}/{{ $labels.cluster }} cannot be applied'
+          description: The condition ObjectsApplied lists each object and its remedy. The rest of the cluster is still reconciled.
       - alert: ConsulClusterServersMissing
         expr: operator_cluster_ready_servers < operator_cluster_servers unless on (namespace, cluster) operator_cluster_hibernated == 1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: 'ConsulCluster {{ $labels.namespace }}/{{ $labels.cluster }} has {{ $value }} caught-up voters, fewer than spec.servers'
-          description: It tolerates fewer failures than it should.
+          description: Its failure tolerance is reduced.
       - alert: ConsulClusterForeignServer
         expr: operator_cluster_foreign_servers > 0
         for: 1m
@@ -50,40 +50,40 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Servers of {{ $labels.namespace }}/{{ $labels.cluster }} have committed different entries'
-          description: They refuse each other. The condition Consistent names the server and what to do.
+          description: They reject each other's Raft traffic. The condition Consistent names the server and what to do.
       - alert: ConsulStateMismatch
         expr: max by (namespace, cluster) (consul_alarms_state_mismatch) > 0
         labels: { severity: critical }
         annotations:
           summary: 'The state of a server of {{ $labels.namespace }}/{{ $labels.cluster }} differs from that of the others'
-          description: It may answer with wrong data. The condition Consistent names the server and what to do.
+          description: It may return wrong data. The condition Consistent names the server and what to do.
       - alert: ConsulDuplicateIdentity
         expr: max by (namespace, cluster) (consul_alarms_duplicate_identity) > 0
         labels: { severity: warning }
         annotations:
-          summary: 'A copy of an agent of {{ $labels.namespace }}/{{ $labels.cluster }} was refused'
-          description: Somebody started a copied data directory. Stop it, or make it a clone. The block alarms of `agent info` has its address.
+          summary: 'An agent with a duplicate node ID was rejected by {{ $labels.namespace }}/{{ $labels.cluster }}'
+          description: An agent was started from a copied data directory. Stop it, or run `agent clone` on the copy. The alarms section of `agent info` has its address.
       - alert: ConsulForeignCluster
         expr: max by (namespace, cluster) (consul_alarms_foreign_cluster) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: 'An agent of another cluster keeps contacting {{ $labels.namespace }}/{{ $labels.cluster }}'
-          description: It is refused. Correct its retry_join. The block alarms of `agent info` has its address.
+          description: It is rejected. Correct its retry_join. The alarms section of `agent info` has its address.
       - alert: ConsulNoFaultTolerance
         expr: consul_autopilot_failure_tolerance == 0 and on (namespace, cluster) operator_cluster_servers > 1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has no fault tolerance'
-          description: According to autopilot, the failure of one more server loses the quorum.
+          description: According to autopilot, the cluster loses its quorum if one more server fails.
       - alert: ConsulFollowerFarBehind
         expr: (consul_raft_last_contact_ms > 5000) and (consul_server_isLeader == 0)
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: 'A server of {{ $labels.namespace }}/{{ $labels.cluster }} has had no contact with a leader for {{ $value }} ms'
-          description: '{{ $labels.pod }} is cut off, or there is no leader.'
+          description: '{{ $labels.pod }} is partitioned from the leader, or there is no leader.'
       - alert: ConsulLeaderChanges
         expr: changes(consul_raft_term[15m]) > 5
         labels: { severity: warning }
@@ -117,7 +117,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The volume {{ $labels.persistentvolumeclaim }} of {{ $labels.namespace }}/{{ $labels.cluster }} has {{ $value | humanizePercentage }} left'
-          description: A server with a full volume takes no writes and does not lead. Set a larger `spec.storage.size` in the ConsulCluster now. The volumes then grow without a restart, if their StorageClass allows it.
+          description: A server with a full volume accepts no writes and cannot be the leader. Set a larger `spec.storage.size` in the ConsulCluster now. The volumes then grow without a restart, if their StorageClass allows it.
       - alert: ConsulCertificatesEnd
         expr: operator_cluster_certificates_end_timestamp_seconds - time() < 7 * 86400
         for: 1h

@@ -25,7 +25,7 @@
     - consulsnapshots/finalizers
     - consulrestores/finalizers
   verbs: [update]
-# Consul's own objects. Their finalizers are part of the resource itself.
+# Config entries and ACL objects. Their finalizers are part of the resource itself.
 - apiGroups: [consulcluster.dev]
   resources: [consulconfigentries, consulaclpolicies, consulaclroles, consulacltokens]
   verbs: [get, list, watch, patch]
@@ -43,7 +43,7 @@
 - apiGroups: [apps]
   resources: [statefulsets, daemonsets]
   verbs: [get, list, watch, create, patch, delete]
-# Servers get changed resources while they run, and then another label.
+# Servers are resized in place, and then relabeled.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch, delete]
@@ -64,7 +64,7 @@
 # Secrets of the clusters, and those that a spec refers to. Never listed or watched.
 - apiGroups: [""]
   resources: [secrets]
-  # OpenShift's API server lets only those change an owner who may delete the object.
+  # On OpenShift, changing an owner reference requires the delete permission.
   verbs: [get, create, patch, delete]
 - apiGroups: [""]
   resources: [services]

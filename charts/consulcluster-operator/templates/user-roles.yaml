@@ -26,7 +26,7 @@ rules:
     resources: [consulclusters/scale]
     verbs: [get]
 ---
-# Includes restores, spec.recovery and ACL tokens: holders of edit can already delete the volumes and read the
+# Includes restores, spec.recovery and ACL tokens: users with edit can already delete the volumes and read the
 # management token.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -96,10 +96,10 @@ pub(crate) fn state(
         // Whatever the spec says now.
         JobStatus::Succeeded { .. } => CopyState::Done,
         JobStatus::Foreign => CopyState::Failed(format!(
-            "a Job \"{name}\" exists that does not belong to this resource: delete it"
+            "Job \"{name}\" already exists and is not owned by this resource: delete it"
         )),
         _ if job.metadata.deletion_timestamp.is_some() => {
-            CopyState::Running("the former attempt is being stopped".to_owned())
+            CopyState::Running("the previous attempt is being stopped".to_owned())
         }
         JobStatus::Absent => CopyState::Due,
         _ if !is_current => CopyState::Due,
@@ -113,8 +113,7 @@ pub(crate) fn state(
         JobStatus::Running { problem, .. } => {
             let created = job.metadata.creation_timestamp.as_ref();
             let lacks_pod = pods.is_empty() && is_past(created, POD_SECONDS);
-            let hint =
-                || format!("the Job {name} has no pod: `kubectl describe job {name}` says why");
+            let hint = || format!("the Job {name} has no pod: see `kubectl describe job {name}`");
             CopyState::Running(problem.or_else(|| lacks_pod.then(hint)).unwrap_or_default())
         }
     }
@@ -132,7 +131,7 @@ pub(crate) fn record(from: &str, state: &CopyState, job: Option<(&Job, &[Pod])>)
     let (phase, message) = match state {
         CopyState::Due => (
             JobPhase::Pending,
-            "starts when the cluster is whole".to_owned(),
+            "starts when all servers are healthy".to_owned(),
         ),
         CopyState::Running(problem) if problem.is_empty() => {
             (JobPhase::Running, "copying".to_owned())

@@ -120,7 +120,7 @@ pub(crate) fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatu
         && let Some(pod) = pods.last().filter(|pod| has_running_sidecar(pod))
         && let Some(end) = terminated(pod)
     {
-        let ended = || format!("the agent ended with code {}", end.exit_code);
+        let ended = || format!("the agent exited with code {}", end.exit_code);
         let why = failure(pod).unwrap_or_else(ended);
         return JobStatus::Failed { uid, why };
     }
@@ -264,7 +264,7 @@ fn failure(pod: &Pod) -> Option<String> {
         "failed" => progress.message,
         // Killed, for example because it needed too much memory.
         _ => format!(
-            "the pod ended with code {} ({}) after it had reported: {}",
+            "the pod exited with code {} ({}) after it had reported: {}",
             end.exit_code,
             end.reason.as_deref().unwrap_or("unknown reason"),
             progress.message
@@ -474,7 +474,7 @@ mod tests {
         let killed = json!({"phase": "copying", "message": "copying keys", "kinds": {}});
         assert_eq!(
             why(137, killed),
-            "the pod ended with code 137 (OOMKilled) after it had reported: copying keys"
+            "the pod exited with code 137 (OOMKilled) after it had reported: copying keys"
         );
     }
 

@@ -178,7 +178,7 @@ fn before_recorded(
         | JobStatus::Failed { uid, .. } => uid,
         JobStatus::Foreign => {
             let name = job::name(&job_owner(input.restore));
-            let text = format!("a Job \"{name}\" exists that does not belong to this resource: delete it");
+            let text = format!("Job \"{name}\" already exists and is not owned by this resource: delete it");
             return waits("JobForeign", text);
         }
         JobStatus::Absent => return create(input, status),
@@ -253,7 +253,7 @@ fn after_recorded(
     status: &mut ConsulRestoreStatus,
     recorded: &str,
 ) -> (Summary, JobAction, Duration) {
-    let gone = "the Job was deleted before it reported a result, so the restore may or may not have happened: check the data, and create another ConsulRestore if needed";
+    let gone = "the Job was deleted before it reported a result, so the restore may or may not have happened: check the data, and create a new ConsulRestore if needed";
     let (uid, found) = match &input.job {
         JobStatus::Absent | JobStatus::Foreign => {
             return (
@@ -277,7 +277,7 @@ fn after_recorded(
             status.index = report.as_ref().map(|report| report.index);
             let text = match report {
                 Some(report) if report.left_out > 0 => format!(
-                    "restored to index {}, without {} objects of Consul: agent snapshot inspect lists them",
+                    "restored to index {}; {} Consul objects were skipped: `agent snapshot inspect` lists them",
                     report.index, report.left_out
                 ),
                 Some(report) => format!("restored to index {}", report.index),

@@ -127,8 +127,9 @@ pub(crate) fn decide(input: &Input<'_>) -> Decision {
         JobStatus::Absent => absent(input, &mut status),
         JobStatus::Foreign => {
             let name = job::name(&job_owner(input.snapshot));
-            let text =
-                format!("a Job \"{name}\" exists that does not belong to this resource: delete it");
+            let text = format!(
+                "Job \"{name}\" already exists and is not owned by this resource: delete it"
+            );
             (
                 summary(JobPhase::Pending, "JobForeign", text),
                 JobAction::Nothing,
@@ -260,7 +261,7 @@ fn succeeded(
     status.completion_time = Some(Time(input.now));
     let Some(report) = report else {
         // Without a report there is no proof of the verification.
-        let text = "the Job succeeded, but there is no report of its result: its pod was deleted, or the report was cut".to_owned();
+        let text = "the Job succeeded, but its result is unknown: its pod was deleted, or its termination message was truncated".to_owned();
         return (
             summary(JobPhase::Failed, "NoReport", text),
             JobAction::Nothing,

@@ -7,7 +7,7 @@ use clap::Args as ClapArgs;
 /// Which resources, and in which form.
 #[derive(Debug, ClapArgs)]
 pub(super) struct Args {
-    /// Only this one, as `consulsnapshots.consulcluster.dev` [default: all, in one stream]
+    /// Print only this CRD, for example `consulsnapshots.consulcluster.dev` [default: all]
     name: Option<String>,
     /// Print the field reference of all resources as a Markdown page instead of the manifests
     #[arg(long, conflicts_with = "name")]

@@ -69,7 +69,8 @@ enum Command {
     },
     /// Open the web interface of a cluster in the browser
     Ui(ui::UiArgs),
-    /// Collect objects, logs and the servers' answers into one file, without secrets
+    /// Collect objects, logs and API responses of the servers into a support bundle, without
+    /// secrets
     Report(report::ReportArgs),
     /// Take a snapshot now and wait until it is verified
     Snapshot(edit::SnapshotArgs),

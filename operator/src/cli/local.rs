@@ -16,7 +16,7 @@ use clap::Subcommand;
 /// Sub-commands of `operator local`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Start a cluster and keep it as its file describes until interrupted
+    /// Start a cluster and reconcile it with its manifest until interrupted
     Up(up::Args),
     /// Show the state of a cluster
     Status(status::Args),

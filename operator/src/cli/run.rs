@@ -128,7 +128,7 @@ async fn lead(
         () = work => {}
         // The Lease is left to expire, so that what was sent arrives before another replica leads.
         () = overdue => {
-            tracing::warn!(limit = ?SHUTDOWN_TIME_MAX, "reconciliations did not end in time, exiting");
+            tracing::warn!(limit = ?SHUTDOWN_TIME_MAX, "reconciles did not finish in time, exiting");
             return Ok(());
         }
         // Exits immediately, because another replica may already be the leader.

@@ -101,7 +101,7 @@ fn config_entry_body(
     // Agents ignore another name of a mesh entry, which would then never be found.
     if let Some(only) = only_name(&spec.kind).filter(|only| *only != name) {
         return Err(format!(
-            "spec.name is \"{name}\", but the name of a {} entry is always \"{only}\": create another resource without spec.name",
+            "spec.name is \"{name}\", but the name of a {} entry is always \"{only}\": create a new resource without spec.name",
             spec.kind
         ));
     }
@@ -117,7 +117,7 @@ fn config_entry_body(
             "name" if *value == name => {}
             "kind" => {
                 return Err(format!(
-                    "spec.entry.{key} is {value}, but spec.kind is \"{}\": remove it there",
+                    "spec.entry.{key} is {value}, but spec.kind is \"{}\": remove it from spec.entry",
                     spec.kind
                 ));
             }

@@ -83,7 +83,7 @@ pub(crate) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
         return Decision::Yield(Verdict::stalled(
             "Conflict",
             format!(
-                "{} \"{}\" is older and manages the {title} as well: delete one of the two",
+                "{} \"{}\" is older and also manages the {title}: delete one of the two",
                 kind.resource().kind,
                 older.resource
             ),
@@ -132,9 +132,7 @@ pub(crate) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
         };
         Decision::Report(Verdict::stalled(
             "ChangedInConsul",
-            format!(
-                "changed in Consul: {fields}; set spec.manualChanges to Revert to put them back"
-            ),
+            format!("changed in Consul: {fields}; set spec.manualChanges to Revert to revert them"),
         ))
     } else {
         write(fields)
@@ -209,7 +207,7 @@ pub(crate) fn ready_cluster<'a>(
         return waiting("ClusterDeleted", message);
     }
     if cluster.spec.paused {
-        let message = format!("the cluster \"{name}\" is paused: spec.paused is true there");
+        let message = format!("the cluster \"{name}\" is paused: its spec.paused is true");
         return waiting("ClusterPaused", message);
     }
     if initial_restore::is_open(cluster) {
@@ -221,8 +219,8 @@ pub(crate) fn ready_cluster<'a>(
         let copied = status.and_then(|status| status.copied.as_ref());
         let progress = copied.and_then(|copied| copied.message.as_deref());
         let message = format!(
-            "the cluster \"{name}\" does not have all data of another cluster yet: {}",
-            progress.unwrap_or("the copy has yet to start")
+            "the cluster \"{name}\" has not finished copying data from another cluster: {}",
+            progress.unwrap_or("the copy has not started yet")
         );
         return waiting("ClusterCopying", message);
     }
@@ -233,11 +231,11 @@ pub(crate) fn ready_cluster<'a>(
         Stage::Full => Ok(cluster),
         Stage::Disabled => Err(Verdict::stalled(
             "ACLsDisabled",
-            format!("the cluster \"{name}\" has no ACLs: set spec.acl.enabled to true there"),
+            format!("the cluster \"{name}\" has ACLs disabled: set its spec.acl.enabled to true"),
         )),
         Stage::Prepared | Stage::Outgoing => waiting(
             "ACLsChanging",
-            format!("the ACLs of the cluster \"{name}\" are being turned on or off"),
+            format!("the ACLs of the cluster \"{name}\" are being enabled or disabled"),
         ),
     }
 }

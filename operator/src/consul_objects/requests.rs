@@ -116,7 +116,7 @@ pub(crate) fn answer_to_read(status: StatusCode, body: &str) -> Result<Option<Va
         let value = serde_json::from_str(body);
         return value
             .map(Some)
-            .map_err(|error| format!("cannot understand the answer: {error}"));
+            .map_err(|error| format!("cannot parse the response: {error}"));
     }
     // For a missing token the status is that of a refusal.
     if status == StatusCode::NOT_FOUND || body.contains("does not exist") {
@@ -137,7 +137,7 @@ pub(crate) fn answer_to_write(status: StatusCode, body: &str) -> Answer {
 
 fn refusal(status: StatusCode, body: &str) -> String {
     match one_line(body) {
-        text if text.is_empty() => format!("the agent answered with status {}", status.as_u16()),
+        text if text.is_empty() => format!("the agent responded with status {}", status.as_u16()),
         text => text,
     }
 }

@@ -246,7 +246,12 @@ impl Worker {
             let noted = self.note_backup(namespace, &found, &decision.status).await;
             // The snapshot is good, whatever is wrong with the cluster's resource.
             if let Some(refusal) = noted.as_ref().err().and_then(Error::refusal) {
-                tracing::warn!(namespace, snapshot = name, refusal, "not noted");
+                tracing::warn!(
+                    namespace,
+                    snapshot = name,
+                    refusal,
+                    "cannot record the snapshot in the cluster's status"
+                );
             } else {
                 noted?;
             }
@@ -292,7 +297,12 @@ impl Worker {
                 Err(Error::Api(error)) if is_not_found(&error) => {}
                 Err(error) => match error.refusal() {
                     Some(refusal) => {
-                        tracing::warn!(namespace, snapshot, refusal, "not deleted");
+                        tracing::warn!(
+                            namespace,
+                            snapshot,
+                            refusal,
+                            "cannot delete an expired snapshot"
+                        );
                     }
                     None => {
                         failed.get_or_insert(error);

@@ -94,7 +94,7 @@ async fn run_kind(
 async fn wait_until_served(all: &Api<ObjectMetadata>, plural: &str) {
     let one = ListParams::default().limit(1);
     while let Err(error) = all.list(&one).await {
-        tracing::info!(%error, "cannot read {plural}: install the CRDs and the rights of this version");
+        tracing::info!(%error, "cannot read {plural}: install the CRDs and the RBAC roles of this version");
         tokio::time::sleep(UNSERVED).await;
     }
 }
@@ -164,7 +164,8 @@ impl Worker {
                     self.set_finalizer(&api, &mut object, false).await?;
                 }
                 let kind = kind.resource().kind;
-                let why = format!("the CRD of {kind} has another version: {error}");
+                let why =
+                    format!("the CRD of {kind} does not match this operator version: {error}");
                 Err(Error::Incomplete(why))
             }
         }

@@ -258,7 +258,7 @@ async fn within_time_limit<T>(
 ) -> Result<T, String> {
     match tokio::time::timeout(CALL_TIME_MAX, calls).await {
         Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", CALL_TIME_MAX.as_secs())),
+        Err(_) => Err(format!("no response within {} s", CALL_TIME_MAX.as_secs())),
     }
 }
 

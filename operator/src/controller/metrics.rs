@@ -30,7 +30,7 @@ const CLUSTER_GAUGES: [(&str, &str); 11] = [
     ),
     (
         "operator_cluster_stalled",
-        "Whether the operator needs an administrator (condition Stalled).",
+        "Whether the operator needs manual intervention (condition Stalled).",
     ),
     (
         "operator_cluster_objects_applied",
@@ -140,7 +140,7 @@ impl Default for Metrics {
         );
         let waited = Counter::new(
             "operator_wait_seconds_total",
-            "Time between a reconciliation that had to wait and the next one that could continue: an upper bound for the operator's own delay.",
+            "Time from a reconcile that had to wait to the next one that made progress: an upper bound for the delay that the operator adds.",
         );
         Self {
             reconciles: register(
@@ -174,7 +174,7 @@ impl Default for Metrics {
             steps: register(
                 r,
                 IntCounterVec::new(
-                    Opts::new("operator_steps_total", "Steps carried out, by name."),
+                    Opts::new("operator_steps_total", "Steps executed, by name."),
                     &["step"],
                 ),
             ),

@@ -16,20 +16,20 @@ const TLS_RULE: &str =
     "self.address.startsWith('https:') || !(has(self.caSecret) || has(self.tlsServerName))";
 const TLS_MESSAGE: &str = "caSecret and tlsServerName need an address that begins with https://";
 
-/// What a new cluster starts with.
+/// Initial data of a new cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Bootstrap {
-    /// Another Consul cluster whose data is copied once, after the bootstrap and before this cluster
-    /// becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the servers
-    /// already have data. A failed one is tried again until it succeeds, also with a corrected field.
-    /// After that, changes of the field have no effect. It can be removed, but not added to an
-    /// existing cluster.
+    /// Another Consul cluster whose data is copied once, after the bootstrap and before this
+    /// cluster becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the
+    /// servers already have data. A failed copy is retried until it succeeds; the field can be
+    /// corrected meanwhile. After that, changes to the field have no effect. It can be removed, but
+    /// not added to an existing cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<BootstrapSource>,
 }
 
-/// A Consul cluster whose data is copied, and the access to it.
+/// The Consul cluster to copy data from, and how to connect to it.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
@@ -41,14 +41,14 @@ pub struct BootstrapSource {
     /// this namespace must reach it.
     #[schemars(length(min = 8, max = 512))]
     pub address: String,
-    /// Secret in this namespace with a token of the other cluster, under `token`. It needs the right
-    /// to read everything that is copied; ACL tokens are only copied with `acl = "write"`. Default:
-    /// no token.
+    /// Secret in this namespace with a token of the other cluster, under `token`. It needs
+    /// permission to read everything that is copied; ACL tokens are only copied with `acl =
+    /// "write"`. Default: no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub token_secret: Option<String>,
-    /// Secret in this namespace with the certificate authorities that verify the other cluster, under
-    /// `ca.crt`. Only for an https address. Default: the authorities in the agent image.
+    /// Secret in this namespace with the CA certificates that verify the other cluster, under
+    /// `ca.crt`. Only for an https address. Default: the CA certificates in the agent image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret: Option<String>,
@@ -57,7 +57,7 @@ pub struct BootstrapSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub tls_server_name: Option<String>,
-    /// Datacenter to copy from. Default: that of the agent at the address.
+    /// Datacenter to copy from. Default: the datacenter of the agent at `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-zA-Z0-9_-]+$"))]
     pub datacenter: Option<String>,
@@ -69,10 +69,12 @@ pub struct BootstrapSource {
 /// Which nodes and services of the catalog are copied. Default: `External`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum CopiedCatalog {
-    /// Those that no agent maintains. Agents register theirs again when they join this cluster.
+    /// Only external nodes and services, which no agent manages. Agents re-register their own when
+    /// they join this cluster.
     #[default]
     External,
-    /// Also those that agents of the other cluster maintain. They become external ones here.
+    /// Also nodes and services that agents of the other cluster manage. They become external in
+    /// this cluster.
     All,
 }
 
@@ -99,7 +101,7 @@ pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
     };
     let has_tls_fields = from.ca_secret.is_some() || from.tls_server_name.is_some();
     let problem = if spec.restore_from.is_some() {
-        "not allowed with restoreFrom: a new cluster starts with one of the two"
+        "not allowed with restoreFrom: set only one of them"
     } else if !is_agent_url(&from.address) {
         ADDRESS_MESSAGE
     } else if has_tls_fields && !from.address.starts_with("https:") {

@@ -12,15 +12,15 @@ use serde::{Deserialize, Serialize};
 /// Rule and message for specs with a name: without it, the object under the old name would remain.
 const NAME_IS_KEPT: &str =
     "has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)";
-const NAME_IS_KEPT_MESSAGE: &str = "name cannot change: make another resource";
+const NAME_IS_KEPT_MESSAGE: &str = "name cannot change: create a new resource";
 
-/// What happens to changes that somebody made in Consul.
+/// How changes made directly in Consul are handled.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ManualChanges {
-    /// They are put back.
+    /// Revert them.
     #[default]
     Revert,
-    /// They are left, and the condition `Synced` names the fields.
+    /// Keep them, and list the changed fields in the condition `Synced`.
     Report,
 }
 
@@ -34,7 +34,7 @@ pub enum DeletionPolicy {
     Retain,
 }
 
-/// A config entry of Consul.
+/// A Consul config entry.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "consulcluster.dev",
@@ -81,11 +81,11 @@ pub enum DeletionPolicy {
 pub struct ConsulConfigEntrySpec {
     /// Name of the ConsulCluster, in the same namespace. Cannot change.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot change: make another resource"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot change: create a new resource"))]
     pub cluster: String,
     /// Kind of the config entry, for example `service-defaults`. Cannot change.
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[a-z]+(-[a-z]+)*$"))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("kind cannot change: make another resource"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("kind cannot change: create a new resource"))]
     pub kind: String,
     /// Name of the config entry, for example `*`. Default: the only name that the kind allows
     /// (`global` for proxy-defaults and rate-limit, `mesh` for mesh, `default` for exported-services), otherwise
@@ -98,11 +98,10 @@ pub struct ConsulConfigEntrySpec {
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
     #[schemars(schema_with = "entry_schema")]
     pub entry: serde_json::Map<String, serde_json::Value>,
-    /// What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-    /// `Revert`.
+    /// How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.
     #[serde(default)]
     pub manual_changes: ManualChanges,
-    /// Take over a config entry that exists in Consul already. Default: false.
+    /// Take over a config entry that already exists in Consul. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt: bool,
     /// What happens to the config entry when this resource is deleted: `Delete` or `Retain`.
@@ -116,7 +115,7 @@ fn entry_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }
 
-/// An ACL policy of Consul.
+/// A Consul ACL policy.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "consulcluster.dev",
@@ -157,7 +156,7 @@ fn entry_schema(_: &mut SchemaGenerator) -> Schema {
 pub struct ConsulACLPolicySpec {
     /// Name of the ConsulCluster, in the same namespace. Cannot change.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot change: make another resource"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot change: create a new resource"))]
     pub cluster: String,
     /// Name of the policy. Default: the name of this resource. Cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -174,11 +173,10 @@ pub struct ConsulACLPolicySpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 63)))]
     pub datacenters: Vec<String>,
-    /// What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-    /// `Revert`.
+    /// How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.
     #[serde(default)]
     pub manual_changes: ManualChanges,
-    /// Take over a policy that exists in Consul already. Default: false.
+    /// Take over a policy that already exists in Consul. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt: bool,
     /// What happens to the policy when this resource is deleted: `Delete` or `Retain`. Default:
@@ -212,7 +210,7 @@ pub struct NodeIdentity {
     pub datacenter: String,
 }
 
-/// An ACL role of Consul.
+/// A Consul ACL role.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "consulcluster.dev",
@@ -253,7 +251,7 @@ pub struct NodeIdentity {
 pub struct ConsulACLRoleSpec {
     /// Name of the ConsulCluster, in the same namespace. Cannot change.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot change: make another resource"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot change: create a new resource"))]
     pub cluster: String,
     /// Name of the role. Default: the name of this resource. Cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -275,11 +273,10 @@ pub struct ConsulACLRoleSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub node_identities: Vec<NodeIdentity>,
-    /// What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-    /// `Revert`.
+    /// How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.
     #[serde(default)]
     pub manual_changes: ManualChanges,
-    /// Take over a role that exists in Consul already. Default: false.
+    /// Take over a role that already exists in Consul. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt: bool,
     /// What happens to the role when this resource is deleted: `Delete` or `Retain`. Default:
@@ -288,7 +285,7 @@ pub struct ConsulACLRoleSpec {
     pub deletion_policy: DeletionPolicy,
 }
 
-/// An ACL token of Consul.
+/// A Consul ACL token.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "consulcluster.dev",
@@ -326,14 +323,14 @@ pub struct ConsulACLRoleSpec {
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
-    validation = Rule::new("has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) || self.secretName == oldSelf.secretName)").message("secretName cannot change: make another resource"),
+    validation = Rule::new("has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) || self.secretName == oldSelf.secretName)").message("secretName cannot change: create a new resource"),
     validation = Rule::new("!has(self.expirationTTL) || duration(self.expirationTTL) >= duration('1m')").message("expirationTTL must be at least 1m"),
-    validation = Rule::new("has(self.expirationTTL) == has(oldSelf.expirationTTL) && (!has(self.expirationTTL) || self.expirationTTL == oldSelf.expirationTTL)").message("expirationTTL cannot change: make another resource")
+    validation = Rule::new("has(self.expirationTTL) == has(oldSelf.expirationTTL) && (!has(self.expirationTTL) || self.expirationTTL == oldSelf.expirationTTL)").message("expirationTTL cannot change: create a new resource")
 )]
 pub struct ConsulACLTokenSpec {
     /// Name of the ConsulCluster, in the same namespace. Cannot change.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot change: make another resource"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster cannot change: create a new resource"))]
     pub cluster: String,
     /// Name of the Secret that the operator creates, with the secret ID under `token` and the
     /// accessor ID under `accessor`. Default: the name of this resource. Cannot change.
@@ -373,8 +370,8 @@ pub struct ConsulACLTokenSpec {
     )]
     #[schemars(length(min = 2, max = 32), regex(pattern = r"^([0-9]+[hms])+$"))]
     pub expiration_ttl: Option<String>,
-    /// What happens to changes that somebody makes in Consul: `Revert` or `Report`. Default:
-    /// `Revert`. A deleted token is made again in both cases.
+    /// How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`. A
+    /// deleted token is recreated in both cases.
     #[serde(default)]
     pub manual_changes: ManualChanges,
     /// What happens to the token when this resource is deleted: `Delete` or `Retain`. Default:
@@ -383,7 +380,7 @@ pub struct ConsulACLTokenSpec {
     pub deletion_policy: DeletionPolicy,
 }
 
-/// State of an object in Consul, and how it was recognised.
+/// Observed state of an object in Consul.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ConsulObjectStatus {

@@ -38,10 +38,10 @@ pub const OPERATOR_VARIABLES: [&str; 8] = [
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct JobPods {
-    /// Labels, beside those of `podMetadata`. Also of the Job that checks an image.
+    /// Labels in addition to those of `podMetadata`. They also apply to the image check Job.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Annotations, beside those of `podMetadata`. Also of the Job that checks an image.
+    /// Annotations in addition to those of `podMetadata`. They also apply to the image check Job.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
     /// Environment variables, such as `HTTPS_PROXY`, with the fields of `pod.spec.containers.env`.
@@ -49,7 +49,7 @@ pub struct JobPods {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "env")]
     pub env: Vec<KubernetesObject>,
-    /// CPU and memory, for Jobs whose resource has none of its own.
+    /// Default CPU and memory requests and limits, for Jobs whose custom resource sets none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
 }
@@ -154,11 +154,11 @@ pub(super) fn volume_mounts(_: &mut SchemaGenerator) -> Schema {
 pub(super) fn sidecars(_: &mut SchemaGenerator) -> Schema {
     let fields = [
         ("name", "Name of the container."),
-        ("image", "Its image, with a tag or a digest."),
+        ("image", "Container image, with a tag or a digest."),
     ];
     let rule = format!("self.all(c, c.name != '{}')", names::CONTAINER);
     let why = format!(
-        "sidecars must not be named {}, as the container of the server is",
+        "sidecars must not be named {}, which is the name of the server container",
         names::CONTAINER
     );
     list(8, 2, &fields, rule, why)
@@ -172,7 +172,7 @@ pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
     })?;
     check("spec.volumes", &spec.volumes, "name", |name| {
         let used = OPERATOR_VOLUMES.contains(&name);
-        used.then_some("the operator has a volume of this name, use another one")
+        used.then_some("this name is reserved for a volume of the operator")
     })?;
     check(
         "spec.volumeMounts",
@@ -181,12 +181,12 @@ pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
         |path| {
             let rest = path.strip_prefix(OPERATOR_FOLDER);
             let used = rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-            used.then_some("the operator mounts its own volumes in /consul, use another folder")
+            used.then_some("the operator mounts its own volumes in /consul, use another directory")
         },
     )?;
     check("spec.sidecars", &spec.sidecars, "name", |name| {
         let used = name == names::CONTAINER;
-        used.then_some("the container of the server has this name, use another one")
+        used.then_some("this name is reserved for the server container")
     })
 }
 

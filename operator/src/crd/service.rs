@@ -25,7 +25,7 @@ const OUTSIDE_MESSAGE: &str = "externalTrafficPolicy needs type: NodePort or Loa
     validation = Rule::new(OUTSIDE_RULE).message(OUTSIDE_MESSAGE)
 )]
 pub struct ServiceOptions {
-    /// Type of the Service. Default: `ClusterIP`, which is only reachable inside of the Kubernetes
+    /// Type of the Service. Default: `ClusterIP`, which is only reachable inside the Kubernetes
     /// cluster.
     #[serde(default, rename = "type")]
     pub service_type: ServiceType,
@@ -54,13 +54,13 @@ pub struct ServiceOptions {
 /// Type of a Service.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ServiceType {
-    /// An address inside of the Kubernetes cluster.
+    /// A cluster-internal IP address.
     #[default]
     #[serde(rename = "ClusterIP")]
     ClusterIp,
-    /// In addition a port of every Kubernetes node.
+    /// Also a port on every Kubernetes node.
     NodePort,
-    /// In addition a load balancer.
+    /// Also an external load balancer.
     LoadBalancer,
 }
 
@@ -85,12 +85,12 @@ pub struct Dns {
     /// Create the Service `NAME-dns`. Default: true.
     #[serde(default = "super::spec::yes")]
     pub enabled: bool,
-    /// Address of the Service, from the Kubernetes cluster's range for Services, so that CoreDNS
-    /// can forward to it. Default: any free address. A change creates the Service again.
+    /// Cluster IP of the Service, from the Service CIDR, so that CoreDNS can forward to it.
+    /// Default: any free address. A change recreates the Service.
     #[serde(default, rename = "clusterIP", skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 2, max = 45), regex(pattern = r"^[0-9a-fA-F:.]+$"))]
     pub cluster_ip: Option<String>,
-    /// Type of the Service. Default: `ClusterIP`, which is only reachable inside of the Kubernetes
+    /// Type of the Service. Default: `ClusterIP`, which is only reachable inside the Kubernetes
     /// cluster.
     #[serde(default, rename = "type")]
     pub service_type: ServiceType,
@@ -100,15 +100,15 @@ pub struct Dns {
     /// Additional labels. Labels that the operator sets take precedence.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// As `service.loadBalancerClass`.
+    /// Same as `service.loadBalancerClass`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 316))]
     pub load_balancer_class: Option<String>,
-    /// As `service.loadBalancerSourceRanges`.
+    /// Same as `service.loadBalancerSourceRanges`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 64)))]
     pub load_balancer_source_ranges: Vec<String>,
-    /// As `service.externalTrafficPolicy`.
+    /// Same as `service.externalTrafficPolicy`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<TrafficPolicy>,
 }

@@ -30,7 +30,7 @@ use super::SecretRef;
     validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters, because the file name contains it")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new("self == oldSelf").message("a ConsulSnapshot cannot be changed: make another one"))]
+#[x_kube(validation = Rule::new("self == oldSelf").message("a ConsulSnapshot cannot be changed: create a new one"))]
 pub struct ConsulSnapshotSpec {
     /// Name of the ConsulCluster, in the same namespace.
     #[schemars(length(min = 1, max = 40))]
@@ -63,7 +63,7 @@ pub struct Destination {
     pub s3: Option<S3Destination>,
 }
 
-/// A folder on a PersistentVolumeClaim.
+/// A directory on a PersistentVolumeClaim.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PvcDestination {
@@ -71,13 +71,14 @@ pub struct PvcDestination {
     /// `fsGroup`; with `openshift: true` in the cluster's spec, for the group that OpenShift sets.
     #[schemars(length(min = 1, max = 253))]
     pub claim_name: String,
-    /// Folder on the volume. It is created if it does not exist. Default: the root of the volume.
+    /// Directory on the volume. It is created if it does not exist. Default: the root of the
+    /// volume.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(
         length(max = 256),
         regex(pattern = r"^([A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*)?$")
     )]
-    #[x_kube(validation = Rule::new("!self.split('/').exists(part, part == '..')").message("pvc.path must not hold '..'"))]
+    #[x_kube(validation = Rule::new("!self.split('/').exists(part, part == '..')").message("pvc.path must not contain '..'"))]
     pub path: String,
 }
 
@@ -124,8 +125,8 @@ pub struct S3Destination {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
-    /// Secret with the certificate authorities that verify the S3 server, under `ca.crt`. Default:
-    /// the authorities in the agent image.
+    /// Secret with the CA certificates that verify the S3 server, under `ca.crt`. Default: the CA
+    /// certificates in the agent image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_secret_ref: Option<SecretRef>,
 }
@@ -133,7 +134,7 @@ pub struct S3Destination {
 /// Phase of a snapshot or restore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum JobPhase {
-    /// Waiting; the message says for what.
+    /// Waiting; the message gives the reason.
     #[default]
     Pending,
     /// The Job is starting or running.
@@ -338,7 +339,7 @@ pub struct ConsulSnapshotScheduleStatus {
     validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new("self == oldSelf").message("a ConsulRestore cannot be changed: make another one"))]
+#[x_kube(validation = Rule::new("self == oldSelf").message("a ConsulRestore cannot be changed: create a new one"))]
 pub struct ConsulRestoreSpec {
     /// Name of the ConsulCluster, in the same namespace. All its current state is replaced.
     #[schemars(length(min = 1, max = 40))]
@@ -377,7 +378,7 @@ pub struct RestoreSource {
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("!has(oldSelf.jobUID) || (has(self.jobUID) && self.jobUID == oldSelf.jobUID)").message("jobUID is written once"),
+    validation = Rule::new("!has(oldSelf.jobUID) || (has(self.jobUID) && self.jobUID == oldSelf.jobUID)").message("jobUID cannot change once it is set"),
     validation = Rule::new("!(oldSelf.phase in ['Completed', 'Failed']) || self.phase == oldSelf.phase").message("the phase cannot change after the restore is Completed or Failed")
 )]
 pub struct ConsulRestoreStatus {

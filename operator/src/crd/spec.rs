@@ -95,8 +95,8 @@ pub struct SecretRef {
     /// Name of the Secret.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for
-    /// certificate authorities.
+    /// Key in the Secret. Default: `key` for a gossip key, `token` for a token, `ca.crt` for CA
+    /// certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub key: Option<String>,
@@ -190,7 +190,7 @@ fn default_certificate_days() -> i32 {
 pub enum TlsMode {
     /// TLS is disabled.
     Disabled,
-    /// The operator issues certificates with a certificate authority of its own for each cluster.
+    /// The operator issues certificates from a separate CA for each cluster.
     #[default]
     Generated,
     /// The certificates are in Secrets that you or cert-manager maintain.
@@ -236,8 +236,8 @@ pub struct UpdatePolicy {
     /// Pause before this kind of step until the field is removed. Default: no pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_before: Option<PauseBefore>,
-    /// Check another image with a short Job before the first server changes to it: that it can be
-    /// pulled, accepts the configuration, and understands the data of the cluster. Default: true.
+    /// Check a new image with a short Job before the first server is updated: the image must be
+    /// pullable, accept the configuration, and support the cluster's data format. Default: true.
     // No `bool` with a default: the API server would add it to every resource, and operators of
     // release 0.1.0 refuse fields that they do not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -292,7 +292,7 @@ pub enum PauseBefore {
 pub struct Recovery {
     /// Confirms one recovery after the loss of a quorum, or the clone or move of another
     /// ConsulCluster's volumes. Use the code that the condition `Stalled` shows. The code is only
-    /// valid for that one situation, so a code that stays in the spec has no effect later.
+    /// valid for that one situation, so a code left in the spec has no effect later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub token: Option<String>,
@@ -307,7 +307,7 @@ pub struct Recovery {
     /// `Consistent`. No data is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub move_aside: Option<MoveAside>,
-    /// Move the data of a server aside that accidentally bootstrapped a cluster of its own, so that
+    /// Move aside the data of a server that accidentally bootstrapped a separate cluster, so that
     /// it can join this one. Default: true. No data is deleted.
     #[serde(default = "yes")]
     pub move_aside_second_bootstrap: bool,
@@ -332,7 +332,7 @@ pub struct MoveAside {
     #[schemars(length(min = 1, max = 253))]
     pub server: String,
     /// Any new value, for example the date: 1 to 64 letters, digits, `.`, `_` or `-`. Each value
-    /// moves the data once and becomes part of the folder name.
+    /// moves the data once and becomes part of the directory name.
     #[serde(deserialize_with = "super::validate::token")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[A-Za-z0-9._-]+$"))]
     pub token: String,

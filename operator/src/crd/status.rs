@@ -58,7 +58,7 @@ pub mod condition {
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("!has(oldSelf.restored) || !(oldSelf.restored.phase in ['Completed', 'Failed']) || (has(self.restored) && self.restored.phase == oldSelf.restored.phase)").message("restored.phase cannot change after it is Completed or Failed"),
-    validation = Rule::new("!has(oldSelf.clusterID) || (has(self.clusterID) && (self.clusterID == oldSelf.clusterID || (has(self.replacedClusterID) && self.replacedClusterID == oldSelf.clusterID)))").message("clusterID is written once"),
+    validation = Rule::new("!has(oldSelf.clusterID) || (has(self.clusterID) && (self.clusterID == oldSelf.clusterID || (has(self.replacedClusterID) && self.replacedClusterID == oldSelf.clusterID)))").message("clusterID cannot change once it is set"),
     validation = Rule::new("!has(oldSelf.copied) || oldSelf.copied.phase != 'Completed' || (has(self.copied) && self.copied.phase == 'Completed')").message("copied.phase cannot change after it is Completed")
 )]
 pub struct ConsulClusterStatus {
@@ -148,9 +148,9 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub operator: Option<String>,
-    /// Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available` and
-    /// `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`, which
-    /// says what is impossible.
+    /// Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available`
+    /// and `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`,
+    /// which lists objects that cannot be applied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
@@ -199,18 +199,18 @@ pub enum Phase {
     Verifying,
     /// The first server is leaving and restarting without `-bootstrap`.
     Rotating,
-    /// The bootstrap is being completed: clients are starting, or the data of another cluster is being
+    /// The bootstrap is finishing: clients are starting, or the data of another cluster is being
     /// copied.
     Settling,
     /// The cluster matches the spec.
     Running,
     /// A failed server or client is being restarted or rejoined.
     Healing,
-    /// A server that bootstrapped a cluster of its own, or lost its data, is being brought back.
+    /// A server that bootstrapped a separate cluster, or lost its data, is being rejoined.
     Repairing,
     /// Servers are being added or removed.
     Scaling,
-    /// Servers or clients are being replaced one at a time, or load changed settings.
+    /// Servers or clients are being replaced one at a time, or are reloading their configuration.
     Updating,
     /// The agents are being stopped because `spec.hibernate` is true.
     Hibernating,
@@ -220,7 +220,7 @@ pub enum Phase {
     Waking,
     /// The operator is paused by the spec.
     Paused,
-    /// The operator cannot continue without an administrator.
+    /// The operator cannot continue without manual intervention.
     Stalled,
 }
 
@@ -273,9 +273,9 @@ pub struct MemberStatus {
 pub enum MemberRole {
     /// Raft leader.
     Leader,
-    /// Follower with a vote.
+    /// Voting follower.
     Voter,
-    /// Receives the log and has no vote.
+    /// Non-voter that receives the log.
     Learner,
     /// Not in the Raft configuration.
     Left,
@@ -337,7 +337,7 @@ pub struct Restored {
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Copied {
-    /// `Pending` while the copy has yet to start or to be tried again, `Running`, or `Completed`.
+    /// `Pending` while the copy waits to start or to be retried, `Running`, or `Completed`.
     #[serde(default)]
     pub phase: super::JobPhase,
     /// URL of the other cluster. Absent if the copy was skipped.
@@ -348,12 +348,12 @@ pub struct Copied {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32768))]
     pub message: Option<String>,
-    /// Numbers for each kind of object, as the last attempt reported them.
+    /// Counts for each kind of object, as the last attempt reported them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["kind".into()]))]
     pub kinds: Vec<CopiedKind>,
-    /// The first objects that were left out, with the reason. The log of the Job has all of them.
+    /// The first objects that were skipped, with the reason. The log of the Job has all of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub left_out: Vec<String>,
@@ -362,7 +362,7 @@ pub struct Copied {
     pub completion_time: Option<Time>,
 }
 
-/// Numbers for one kind of object.
+/// Counts for one kind of object.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CopiedKind {
@@ -375,7 +375,7 @@ pub struct CopiedKind {
     /// Number that was written to this cluster.
     #[serde(default)]
     pub written: i64,
-    /// Number that was left out on purpose.
+    /// Number that was skipped intentionally.
     #[serde(default)]
     pub left_out: i64,
 }

@@ -89,7 +89,7 @@ fn errors_name_the_field_its_position_and_the_allowed_values() {
         ),
         (
             "  bootstrap: {from: {address: 'http://consul:8500'}}\n  restoreFrom: {snapshot: a}\n",
-            "spec.bootstrap.from: not allowed with restoreFrom: a new cluster starts with one of the two",
+            "spec.bootstrap.from: not allowed with restoreFrom: set only one of them",
         ),
         (
             "  bootstrap: {from: {address: 'http://consul:8500', catalog: all}}\n",
@@ -117,15 +117,15 @@ fn errors_name_the_field_its_position_and_the_allowed_values() {
         ),
         (
             "  volumes: [{name: data}]\n",
-            "spec.volumes: \"data\" is not allowed: the operator has a volume of this name, use another one",
+            "spec.volumes: \"data\" is not allowed: this name is reserved for a volume of the operator",
         ),
         (
             "  volumeMounts: [{name: a, mountPath: /consul/data}]\n",
-            "spec.volumeMounts: \"/consul/data\" is not allowed: the operator mounts its own volumes in /consul, use another folder",
+            "spec.volumeMounts: \"/consul/data\" is not allowed: the operator mounts its own volumes in /consul, use another directory",
         ),
         (
             "  sidecars: [{name: agent}]\n",
-            "spec.sidecars: \"agent\" is not allowed: the container of the server has this name, use another one",
+            "spec.sidecars: \"agent\" is not allowed: this name is reserved for the server container",
         ),
         (
             "  sidecars: [{image: a}]\n",

@@ -54,7 +54,7 @@ pub(super) async fn ask(name: &str, agent: &impl Fetch) -> Result<Answers, Strin
     // Another agent may use the address by now.
     let found = &own["Config"]["NodeName"];
     if found.as_str() != Some(name) {
-        tracing::debug!(node = name, %found, "another agent responds at this address");
+        tracing::debug!(node = name, %found, "a different agent responds at this address");
         return Err(format!("the agent {found} responds at its address"));
     }
     let (configuration, denied) = match configuration.transpose() {

@@ -224,7 +224,7 @@ impl Kube {
             add_to_reconciling(&mut status, awaited);
         }
         if let Step::Reload { .. } = step {
-            let text = "the kubelet writes it to the files of a pod within a minute or two";
+            let text = "the kubelet updates the mounted files within a minute or two";
             add_to_reconciling(&mut status, text);
             status.message = Some(format!("{step}; {text}"));
         }

@@ -12,7 +12,7 @@ use crate::names;
 
 /// The response is not that of an agent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the response to {path} is not that of an agent: {problem}")]
+#[error("the response to {path} is not a valid agent response: {problem}")]
 pub struct Unreadable {
     /// Path of the request.
     pub path: &'static str,
@@ -324,7 +324,7 @@ mod tests {
         assert!(
             error
                 .to_string()
-                .starts_with("the response to /v1/agent/self is not that of an agent"),
+                .starts_with("the response to /v1/agent/self is not a valid agent response"),
             "{error}"
         );
         let mut own = own();

@@ -6,19 +6,19 @@ use super::{Step, Waiting};
 pub fn explain(step: &Step) -> &'static str {
     match step {
         Step::Reserve { .. } => {
-            "no server has data of a cluster and no cluster is recorded; the only server that may bootstrap it is recorded before it starts"
+            "no server has Raft data and no cluster ID is recorded; the only server that may bootstrap it is recorded before it starts"
         }
         Step::StartFirst(_) => {
-            "the bootstrap is reserved for it, no server has data of a cluster, and no server runs with -bootstrap"
+            "the bootstrap is reserved for it, no server has Raft data, and no server runs with -bootstrap"
         }
         Step::Record { .. } => {
-            "the first server leads; once this is recorded, no server is started with -bootstrap"
+            "the first server is the leader; once this is recorded, no server is started with -bootstrap"
         }
         Step::StartServers(_) => {
-            "the spec asks for them, they never ran, and the leader and its peers are healthy"
+            "they are in the spec and have never run, and the leader and its peers are healthy"
         }
         Step::StartAgain(_) => {
-            "it left the cluster gracefully, the spec asks for it, and all other servers are caught-up voters"
+            "it left the cluster gracefully, it is in the spec, and all other servers are caught-up voters"
         }
         Step::RestartDead(_) => {
             "it belongs to the cluster and is not running; restarts come before all other steps"
@@ -26,58 +26,58 @@ pub fn explain(step: &Step) -> &'static str {
         Step::Join { .. } => "the leader does not see it in gossip",
         Step::Wait(waiting) => wait(waiting),
         Step::RestartFirstWithoutBootstrap { .. } => {
-            "all servers are voters with the leader's whole log, so the others are a quorum without it"
+            "all servers are voters that have caught up with the leader, so the others form a quorum without it"
         }
         Step::StopUnformed { .. } => {
             "the bootstrap is reserved for it, and it needs -bootstrap to form the cluster"
         }
         Step::RepairSecondBootstrap { .. } => {
-            "it formed a cluster of its own without any other member; no data is deleted, and it joins with an empty folder"
+            "it formed a separate cluster with no other members; no data is deleted, and it joins with an empty data directory"
         }
         Step::MoveAside { .. } => {
-            "spec.recovery.moveAside asks for it, and the server does not start, or its data is not that of the others; no data is deleted"
+            "spec.recovery.moveAside requests it, and the server does not start, or its data differs from that of the others; no data is deleted"
         }
         Step::RecoverQuorum(_) => {
             "too few voters are left to elect a leader, and spec.recovery confirms this survivor"
         }
         Step::StopCopies { .. } => {
-            "they have the identities of another cluster's agents, and know their addresses"
+            "they have the node IDs and peer addresses of another cluster's agents"
         }
         Step::CloneVolumes { .. } => {
             "spec.recovery confirms that the volumes are a copy; no data is deleted"
         }
         Step::MoveVolumes { .. } => {
-            "spec.recovery confirms that the former ConsulCluster is gone for good"
+            "spec.recovery confirms that the original ConsulCluster is permanently gone"
         }
         Step::TransferLeader { .. } => {
             "the leader is stopped next, after a caught-up voter has taken over"
         }
         Step::RemoveServer { .. } => {
-            "the spec asks for fewer servers, and the others are a quorum of caught-up voters"
+            "spec.servers was reduced, and the others form a quorum of caught-up voters"
         }
         Step::ForgetServer { .. } => {
-            "the spec asks for fewer servers, and a dead one only counts against the quorum"
+            "spec.servers was reduced, and a dead voter only lowers the failure tolerance"
         }
         Step::RemoveGhost { .. } => {
-            "the server lost its data and is a new node; the old peer can never vote again and only counts against the quorum"
+            "the server lost its data and is a new node; its stale peer can never vote again and only lowers the failure tolerance"
         }
         Step::CheckImage { .. } => {
-            "no server is stopped for an image that cannot be pulled, refuses the configuration, or does not understand the data"
+            "no server is stopped for an image that cannot be pulled, rejects the configuration, or does not support the data format"
         }
         Step::ReplaceServer { .. } => {
-            "it has an outdated configuration, and the others are a quorum of caught-up voters"
+            "it has an outdated configuration, and the others form a quorum of caught-up voters"
         }
         Step::Resize { .. } => {
-            "only its resources differ from the spec, and the platform may be able to change them while it runs"
+            "only its resources differ from the spec, and the pod may be resizable in place"
         }
         Step::Reload { .. } => {
-            "it uses settings from before the last change, and needs no restart to change them"
+            "its configuration is outdated, and the changed settings are reloadable"
         }
         Step::SetMinQuorum { .. } => {
             "after the bootstrap, autopilot settings can only be changed through the API"
         }
         Step::StartCopy { .. } => {
-            "the cluster is whole, and applications would not find their data yet; nothing is written to the other cluster"
+            "all servers are healthy, and the data has not been copied yet; nothing is written to the other cluster"
         }
         Step::StartClients(_) => {
             "the manual bootstrap is complete: the first server is back, and none runs with -bootstrap"
@@ -94,35 +94,37 @@ pub fn explain(step: &Step) -> &'static str {
         Step::EndHibernation => {
             "the servers were started as they had been stopped, and are back or cannot start that way"
         }
-        Step::Hibernated { .. } => "the spec asks for it",
+        Step::Hibernated { .. } => "requested by the spec",
         Step::Steady => {
             "all servers are caught-up voters of one cluster, none runs with -bootstrap, and all clients are members"
         }
-        Step::Stalled(_) => "no step is both useful and safe without an administrator",
+        Step::Stalled(_) => "no safe step is possible without manual intervention",
     }
 }
 
 fn wait(waiting: &Waiting) -> &'static str {
     match waiting {
-        Waiting::Paused | Waiting::PausedBefore(_) => "the spec asks for it",
-        Waiting::Answer(_) => "its answers may change the next step",
+        Waiting::Paused | Waiting::PausedBefore(_) => "requested by the spec",
+        Waiting::Answer(_) => "its response may change the next step",
         Waiting::Leader => "only a leader knows which servers belong to the cluster",
-        Waiting::Peer(_) | Waiting::Voters { .. } => "a server counts once it is a voter",
-        Waiting::Replication { .. } => "a server counts once it has the leader's log",
-        Waiting::NotReady { .. } => "a server counts while it could take part in a write",
-        Waiting::Token { .. } => "a refusal does not show that there is no quorum",
+        Waiting::Peer(_) | Waiting::Voters { .. } => "a server is ready only once it is a voter",
+        Waiting::Replication { .. } => {
+            "a server is ready only once it has caught up with the leader"
+        }
+        Waiting::NotReady { .. } => "a server is ready only while it can take part in a write",
+        Waiting::Token { .. } => "a rejected token does not prove that the quorum is lost",
         Waiting::Exit(_) => "one server is taken down at a time",
         Waiting::FlagInGossip { .. } => {
             "the bootstrap is complete when no agent sees the bootstrap tag"
         }
         Waiting::Death(_) => "only failed members can be forced to leave",
         Waiting::Start { .. } | Waiting::Member(_) => "a client is ready once it is a member",
-        Waiting::ImageCheck(_) => "the servers serve with the image that they have",
+        Waiting::ImageCheck(_) => "the servers keep running their current image meanwhile",
         Waiting::Resize { .. } => {
-            "servers get new resources one at a time, and restart if that takes too long"
+            "servers are resized one at a time, and restart if that takes too long"
         }
         Waiting::Unsafe(_) => {
-            "a server is only stopped while the others are a quorum of caught-up voters"
+            "a server is only stopped while the others form a quorum of caught-up voters"
         }
         Waiting::Backup(_) => "it needs the cluster until it is complete",
         Waiting::Copy { .. } => "the cluster is ready for applications when it has all the data",

@@ -19,15 +19,15 @@ pub fn overdue(waiting: &Waiting, waited: Duration, observed: &Observed) -> Opti
         | Waiting::ImageCheck(_) => return None,
         Waiting::Token { .. } => (
             1,
-            "create the token of Secret NAME-security in the cluster, or put a valid management token into its key \"token\"; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary",
+            "create the token of Secret NAME-security in the cluster, or store a valid management token under its key \"token\"; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary",
         ),
         Waiting::Answer(_) => (
             5,
-            "see its pod with kubectl describe pod, and check that no NetworkPolicy blocks the operator",
+            "inspect its pod with kubectl describe pod, and check that no NetworkPolicy blocks the operator",
         ),
         Waiting::Exit(_) | Waiting::Hibernation(_) => (
             5,
-            "see with kubectl describe pod what holds its pod, such as a finalizer or its node",
+            "check with kubectl describe pod what blocks the termination of its pod, such as a finalizer or its node",
         ),
         Waiting::Leader
         | Waiting::Peer(_)
@@ -36,10 +36,13 @@ pub fn overdue(waiting: &Waiting, waited: Duration, observed: &Observed) -> Opti
         | Waiting::Member(_)
         | Waiting::Death(_) => (
             5,
-            "check that the agents reach each other on the ports 8300 and 8301, and read the servers' logs",
+            "check that the agents can reach each other on ports 8300 and 8301, and read the servers' logs",
         ),
         Waiting::Start { .. } | Waiting::NotReady { .. } => (5, logs),
-        Waiting::Resize { .. } => (10, "make room on its node, or change spec.resources back"),
+        Waiting::Resize { .. } => (
+            10,
+            "free up resources on its node, or revert spec.resources",
+        ),
         Waiting::Replication { .. } => (15, "check its disk and network, and read its log"),
         // `updatePolicy` may ask for long pauses.
         Waiting::Unsafe(_) => (60, "see kubectl consulcluster status"),
@@ -84,7 +87,7 @@ mod tests {
             .unwrap()
             .to_string();
         let wanted =
-            "for more than 5 min, a does not respond yet: no response within 3 s; see its pod";
+            "for more than 5 min, a does not respond yet: no response within 3 s; inspect its pod";
         assert!(said.starts_with(wanted), "{said}");
         assert_eq!(overdue(&Waiting::Paused, Duration::MAX, &observed), None);
     }

@@ -494,19 +494,19 @@ impl Display for Step {
             } => {
                 write!(
                     f,
-                    "{server} leaves gracefully, to come back without -bootstrap"
+                    "{server} leaves gracefully, to restart without -bootstrap"
                 )
             }
             Step::RestartFirstWithoutBootstrap {
                 server,
                 leave: false,
             } => {
-                write!(f, "{server} stops, to come back without -bootstrap")
+                write!(f, "{server} stops, to restart without -bootstrap")
             }
             Step::StopUnformed { server } => {
                 write!(
                     f,
-                    "stop {server}, which was started without -bootstrap and formed nothing, and move its raft/ aside"
+                    "stop {server}, which was started without -bootstrap and formed no cluster, and move its raft/ aside"
                 )
             }
             Step::RepairSecondBootstrap { server, cluster } => {
@@ -518,12 +518,12 @@ impl Display for Step {
             Step::MoveAside { server, token } => {
                 write!(
                     f,
-                    "stop {server} and move its raft/ aside, as spec.recovery.moveAside ({token}) asks for"
+                    "stop {server} and move its raft/ aside, as spec.recovery.moveAside ({token}) requests"
                 )
             }
             Step::RecoverQuorum(alone) => write!(
                 f,
-                "recover the quorum: {} goes on alone with its log up to {}-{}",
+                "recover the quorum: {} continues as the only voter, with its log up to {}-{}",
                 alone.server, alone.last_log_term, alone.last_log_index
             ),
             Step::StopCopies { from } => write!(
@@ -535,7 +535,7 @@ impl Display for Step {
                 "clone ConsulCluster {from}: a new cluster starts with the data of {voter}"
             ),
             Step::MoveVolumes { from } => {
-                write!(f, "continue the cluster of ConsulCluster {from} here")
+                write!(f, "take over the cluster of ConsulCluster {from}")
             }
             Step::TransferLeader { from, to, .. } => {
                 write!(f, "transfer the leadership from {from} to {to}")
@@ -556,14 +556,14 @@ impl Display for Step {
             Step::CheckImage { image } => {
                 write!(
                     f,
-                    "check the image {image} before the first server changes to it"
+                    "check the image {image} before the first server is updated"
                 )
             }
             Step::ReplaceServer { server } => {
                 write!(f, "restart {server} with the new configuration")
             }
             Step::Resize { server } => {
-                write!(f, "give {server} the new resources without a restart")
+                write!(f, "resize {server} without a restart")
             }
             Step::Reload { agents } => write!(
                 f,
@@ -578,7 +578,7 @@ impl Display for Step {
             }
             Step::StartCopy { from } => write!(
                 f,
-                "copy the data of the cluster at {from}, as spec.bootstrap.from asks for"
+                "copy the data of the cluster at {from}, as spec.bootstrap.from requests"
             ),
             Step::StartClients(launches) => write!(f, "start client {}", names(launches)),
             Step::StopClient { client } => write!(f, "client {client} leaves"),
@@ -588,7 +588,7 @@ impl Display for Step {
                 "hibernate: stop all {servers} servers, which keep their data"
             ),
             Step::EndHibernation => {
-                f.write_str("the hibernation is over: changes of the spec are taken up from now on")
+                f.write_str("hibernation has ended: spec changes are applied again")
             }
             Step::Hibernated { formed: true } => f.write_str(
                 "hibernated: the agents are stopped and their data is kept; set spec.hibernate to false to start them again",
@@ -639,7 +639,7 @@ impl Display for Waiting {
                 write!(f, "the image {image} is not checked yet")
             }
             Waiting::Resize { server, reason } => {
-                write!(f, "{server} does not have the new resources yet: {reason}")
+                write!(f, "{server} is not resized yet: {reason}")
             }
             Waiting::Backup(name) => {
                 write!(f, "{name} is running, and the agents are stopped after it")
@@ -652,7 +652,7 @@ impl Display for Waiting {
                 }
             }
             Waiting::Hibernation(agent) => {
-                write!(f, "{agent} is stopping, as spec.hibernate asks for")
+                write!(f, "{agent} is stopping, as spec.hibernate requests")
             }
         }
     }
@@ -668,8 +668,10 @@ impl Display for RecoveryOffer {
         } = self;
         write!(
             f,
-            ", or, if it is lost, recover with {survivor}, which has most entries (up to index {last_log_index}), by setting \
-             {{\"spec\":{{\"recovery\":{{\"token\":\"{code}\"}}}}}}; writes that only the others have are then lost"
+            ", or, if it is lost, recover with {survivor}, which has the longest log (up to index \
+             {last_log_index}), by setting \
+             {{\"spec\":{{\"recovery\":{{\"token\":\"{code}\"}}}}}}; writes that only the others \
+             have are then lost"
         )?;
         match expected {
             Some(other) => write!(
@@ -691,9 +693,10 @@ impl Display for Stall {
             ),
             Stall::DataBeyondSpec { servers, count } => write!(
                 f,
-                "the servers that spec.servers asks for have lost their data, and there is no leader; {} still have data, but may have \
-                 left before the last writes, so they only start if you ask for it: put the lost volumes back, set spec.servers to \
-                 {count}, or start a new cluster from a snapshot",
+                "the servers within spec.servers have lost their data, and there is no leader; {} \
+                 still have data, but may have left before the last writes, so they are not \
+                 started automatically: restore the lost volumes, set spec.servers to {count}, or \
+                 start a new cluster from a snapshot",
                 servers.join(", ")
             ),
             Stall::ReservedElsewhere { reserved } => write!(
@@ -711,7 +714,7 @@ impl Display for Stall {
                     let lost = lost.join(", ");
                     write!(
                         f,
-                        "the nodes of {lost} do not report: bring them back, and confirm a recovery only if they are off for good; "
+                        "the nodes of {lost} are not reporting: bring them back, and confirm a recovery only if they are permanently off; "
                     )?;
                 }
                 write!(
@@ -733,8 +736,8 @@ impl Display for Stall {
                 match voter {
                     Some(voter) => write!(
                         f,
-                        "if they are a copy, make it a cluster of its own with the data of {voter} by setting \
-                         {{\"spec\":{{\"recovery\":{{\"token\":\"{clone_code}\"}}}}}}"
+                        "if they are a copy, make it a separate cluster with the data of {voter} \
+                         by setting {{\"spec\":{{\"recovery\":{{\"token\":\"{clone_code}\"}}}}}}"
                     ),
                     None => f.write_str(
                         "for a clone, spec.servers and spec.recovery.survivor must include a server with such a volume",
@@ -742,7 +745,7 @@ impl Display for Stall {
                 }?;
                 write!(
                     f,
-                    "; if {from} is gone for good and continues here, set that token to \"{move_code}\""
+                    "; if {from} is permanently gone and this resource replaces it, set that token to \"{move_code}\""
                 )
             }
             Stall::DataInUse { server } => write!(
@@ -768,8 +771,8 @@ impl Display for Stall {
             }
             Stall::UnknownVoter { name, address } => write!(
                 f,
-                "{name} at {address} is a voter but not a server of this ConsulCluster: let it leave, or remove it with \
-                 `agent operator raft remove-peer`"
+                "{name} at {address} is a voter but not a server of this ConsulCluster: make it \
+                 leave, or remove it with `agent operator raft remove-peer`"
             ),
             Stall::ImageRefused {
                 image,
@@ -777,12 +780,13 @@ impl Display for Stall {
                 error,
             } => write!(
                 f,
-                "the servers keep {current} and do not change to {image}: {error}; correct spec.image, or set it back to {current}"
+                "the servers keep {current} and are not updated to {image}: {error}; correct spec.image, or set it back to {current}"
             ),
             Stall::CopyFailed { from, error } => write!(
                 f,
-                "the data of the cluster at {from} is not copied: {error}; it is tried again every few minutes, and at once after a \
-                 change of spec.bootstrap.from; remove that field to go on without the data"
+                "the data of the cluster at {from} could not be copied: {error}; the copy is \
+                 retried every few minutes, and immediately after a change to \
+                 spec.bootstrap.from; remove that field to continue without the data"
             ),
             Stall::Stuck { agent, error } => write!(f, "{agent} does not start: {error}"),
             Stall::NodeLost { server, remedy } => write!(f, "{server} is lost: {remedy}"),
@@ -799,7 +803,7 @@ impl Display for Stall {
                 times,
                 error,
             } => {
-                write!(f, "{agent} ended {times} times before it answered")?;
+                write!(f, "{agent} exited {times} times without responding")?;
                 if error.is_empty() {
                     Ok(())
                 } else {

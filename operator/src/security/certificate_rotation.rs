@@ -33,13 +33,13 @@ pub(super) fn start(
         let old = expires_soon(&secrets.server.cert, now)
             || clients.is_none_or(|client| expires_soon(&client.cert, now));
         let why = match (&new_authority, &new_certificates) {
-            (Some(_), _) => "a new certificate authority was requested",
+            (Some(_), _) => "a new CA was requested",
             (None, Some(_)) => "new certificates were requested",
             (None, None) if secrets.signer.is_none() => match secrets.rebuild {
-                RebuildState::InProgress => "the private key of the certificate authority was lost",
+                RebuildState::InProgress => "the private key of the CA was lost",
                 _ => "the operator issues the certificates from now on",
             },
-            (None, None) if kept.is_none() => "the certificate authority expires soon",
+            (None, None) if kept.is_none() => "the CA expires soon",
             (None, None) if old => "the certificates expire soon",
             (None, None) if !issue::has_cluster_domain(cluster, &secrets.server.cert) => {
                 "spec.tls.clusterDomain changed"
@@ -118,10 +118,10 @@ pub(super) fn continue_rotation(secrets: &ClusterSecrets, next: &NextCertificate
             kept.server = server.clone();
             kept.client = client.clone();
             kept.signer = signer.clone();
-            "all agents trust the new certificate authority"
+            "all agents trust the new CA"
         } else {
             kept.authorities = bundle(&secrets.authorities, authorities);
-            "distributing the new certificate authority"
+            "distributing the new CA"
         }
     } else if secrets.authorities == *authorities {
         kept.next = None;

@@ -84,7 +84,7 @@ pub(crate) fn decide(
     }
     if gossip_key::rotation_in_progress(secrets) && stages.gossip > Stage::Disabled {
         let Some(pools) = &evidence.keyring else {
-            return Action::Wait("the gossip keyring, which no server returned".to_owned());
+            return Action::Wait("a server to return the gossip keyring".to_owned());
         };
         if let Some(next) = gossip_key::next(secrets, pools, evidence.now) {
             return next;

@@ -108,8 +108,7 @@ fn authority(cluster: &ConsulCluster) -> Result<Pair, String> {
         lifetime: DAY * AUTHORITY_DAYS,
         ..Authority::default()
     };
-    issue::authority(&asked)
-        .map_err(|error| format!("cannot create a certificate authority: {error}"))
+    issue::authority(&asked).map_err(|error| format!("cannot create a CA: {error}"))
 }
 
 fn cluster_domain(cluster: &ConsulCluster) -> &str {

@@ -35,13 +35,13 @@ pub(super) fn summary(state: &ClusterState<'_>) -> Option<(AlarmKind, String)> {
     }
     for (kind, server) in damaged {
         let what = match kind {
-            AlarmKind::DivergedHistory => "it has committed other entries than the leader",
+            AlarmKind::DivergedHistory => "its committed log entries differ from the leader's",
             _ => "its state differs from that of the other servers",
         };
         let text = format!(
-            "{what}; to let it join again with their data, set \
+            "{what}; to rejoin it with the cluster's data, set \
              {{\"spec\":{{\"recovery\":{{\"moveAside\":{{\"server\":\"{server}\",\"token\":\"ANY-NEW-VALUE\"}}}}}}}}; \
-             its own data is kept, and the alarm ends a minute later"
+             its own data is kept, and the alarm clears a minute later"
         );
         lines.insert((kind, server), text);
     }

@@ -94,7 +94,7 @@ pub(super) fn objects_applied(
     generation: Option<i64>,
 ) -> Condition {
     let said = match problems {
-        [] => yes("AllApplied", "nothing that the spec asks for is impossible"),
+        [] => yes("AllApplied", "all objects were applied"),
         [first, others @ ..] => {
             let reason = match others.iter().all(|other| other.kind == first.kind) {
                 true => first.kind.reason(),

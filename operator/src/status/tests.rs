@@ -249,7 +249,13 @@ fn what_is_impossible_shows_in_one_condition_and_leaves_the_cluster_ready() {
     assert_eq!(said(&status, "ObjectsApplied"), ("False", "Refused"));
     assert_eq!(said(&status, "Ready"), ("True", "UpToDate"));
     assert_eq!(said(&status, "Stalled").0, "False");
-    assert!(status.message.as_ref().unwrap().contains("except for"));
+    assert!(
+        status
+            .message
+            .as_ref()
+            .unwrap()
+            .contains("except as reported")
+    );
     let condition = status.conditions.last().unwrap();
     assert_eq!(condition.message, format!("{}\n{}", two[0], two[1]));
     // Nobody looked, for example because the operator is paused.
@@ -295,7 +301,10 @@ fn transition_times_and_the_cluster_id_are_preserved() {
         "still available"
     );
     assert_eq!(time(&second, "Ready"), later, "not ready any more");
-    assert_eq!(second.cluster_id, first.cluster_id, "written once");
+    assert_eq!(
+        second.cluster_id, first.cluster_id,
+        "cannot change once it is set"
+    );
 }
 
 /// The answers of a server, to be changed.

@@ -407,7 +407,7 @@ impl World {
         if !id.is_null() && !["clusterID", "replacedClusterID"].iter().any(is_kept) {
             return refuse(
                 StatusCode::UNPROCESSABLE_ENTITY,
-                "clusterID is written once",
+                "clusterID cannot change once it is set",
             );
         }
         let bootstrap = &object["status"]["jobUID"];
@@ -415,7 +415,10 @@ impl World {
             && !bootstrap.is_null()
             && *bootstrap != body["status"]["jobUID"]
         {
-            return refuse(StatusCode::UNPROCESSABLE_ENTITY, "jobUID is written once");
+            return refuse(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "jobUID cannot change once it is set",
+            );
         }
         let ended = |phase: &Value| *phase == "Completed" || *phase == "Failed";
         for (before, after) in [

@@ -518,7 +518,7 @@ async fn snapshots_wait_until_a_hibernated_cluster_wakes() {
     let status = scene.schedule().await;
     assert_eq!(condition(&status, "Ready"), "True ClusterHibernated");
     let message = status["message"].as_str().unwrap();
-    assert!(message.contains("\"demo\" hibernates"), "{message}");
+    assert!(message.contains("\"demo\" is hibernated"), "{message}");
     assert_eq!(scene.names("consulsnapshots"), [""; 0]);
     let spec = json!({"cluster": "demo", "destination": claim()});
     scene.make("ConsulSnapshot", "now", spec);

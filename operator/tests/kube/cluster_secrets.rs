@@ -132,7 +132,7 @@ async fn a_secret_lost_with_its_sources_stalls_the_operator() {
         let before = (cluster_secret(&platform), pods(&platform));
         let kept = lose(&platform, &[SECRET, rendered]);
         let missing = format!("Secret {rendered} is missing as well");
-        let remedy = "restore Secret demo-security from a copy, or demo-server-secure and demo-client-secure";
+        let remedy = "restore Secret demo-security from a backup, or demo-server-secure and demo-client-secure";
         stalls(
             &platform,
             &["Secret demo-security is missing", &missing, remedy],
@@ -183,7 +183,7 @@ async fn a_damaged_secret_stalls_the_operator_with_the_reason() {
             &[
                 "Secret demo-security: ",
                 expected,
-                "restore it from a copy, or delete it",
+                "restore it from a backup, or delete it",
             ],
         )
         .await;

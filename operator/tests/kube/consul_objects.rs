@@ -432,7 +432,10 @@ async fn a_resource_that_cannot_be_read_goes_with_its_cluster() {
         scene.pass(60);
         let looked = scene.worker.reconcile(kind, PLACE.0, "web").await;
         let error = looked.unwrap_err().to_string();
-        assert!(error.contains("another version"), "{error}");
+        assert!(
+            error.contains("does not match this operator version"),
+            "{error}"
+        );
         assert_eq!(scene.get(kind, "web").is_object(), is_left);
         scene.platform.world().delete_cluster();
     }

@@ -99,7 +99,7 @@ async fn a_failed_copy_is_reported_and_tried_again_after_a_while() {
     end_copies(&platform, 1, &report.to_string());
     run_until(&platform, "fails", has_failed).await;
     let said = platform.world().condition("Stalled");
-    let expected = "True CopyFailed: the data of the cluster at http://old:8500 is not copied: the token was refused; ";
+    let expected = "True CopyFailed: the data of the cluster at http://old:8500 could not be copied: the token was refused; ";
     assert!(said.starts_with(expected), "{said}");
     assert!(platform.world().condition("Ready").starts_with("False"));
     assert_eq!(copied(&platform)["kinds"][0]["written"], 2);
@@ -163,7 +163,8 @@ async fn a_missing_secret_is_named_and_waited_for() {
     store("password");
     platform.round(&operator).await;
     let said = platform.world().condition("Stalled");
-    let expected = "tokenSecret: the Secret \"old-token\" has no value under \"token\": add it";
+    let expected =
+        "tokenSecret: the Secret \"old-token\" has no value for the key \"token\": add it";
     assert!(said.contains(expected), "{said}");
     assert_eq!(jobs(&platform), [""; 0]);
     store("token");

@@ -98,7 +98,7 @@ async fn no_server_changes_to_a_refused_image_and_everything_else_goes_on() {
         "{last:?}"
     );
     let said = platform.world().condition("Stalled");
-    let expected = "True ImageRefused: the servers keep agent:1 and do not change to bad: ErrImagePull: not found";
+    let expected = "True ImageRefused: the servers keep agent:1 and are not updated to bad: ErrImagePull: not found";
     assert!(said.starts_with(expected), "{said}");
     assert!(platform.world().condition("Available").starts_with("True"));
     assert_eq!(checks(&platform), 1);
@@ -129,7 +129,7 @@ async fn the_agent_in_the_image_decides_whether_it_fits() {
             formats.as_str(),
             "demo-server-0 uses version 1 of command",
         ),
-        ("hello", 0, "Hello!", "it runs something else than an agent"),
+        ("hello", 0, "Hello!", "its entrypoint is not the agent"),
     ];
     for (image, code, said, why) in results {
         platform.world().change_image(image, code, said);

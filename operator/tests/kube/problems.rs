@@ -262,7 +262,7 @@ async fn an_object_that_a_policy_forbids_holds_up_nothing_else() {
     ended(&platform, 5, "scaled");
     serves(&platform);
     let said = problems(&platform);
-    let start = "False Refused: NetworkPolicy demo-server: the API server refuses it: admission";
+    let start = "False Refused: NetworkPolicy demo-server: the API server rejected it: admission";
     assert!(said.starts_with(start), "{said}");
     platform.world().forbidden = "";
     settle(&platform).await;

@@ -39,7 +39,7 @@ async fn a_new_log_level_reaches_every_agent_and_restarts_nobody() {
     assert_eq!(platform.round(&operator).await, Some(first));
     let text = platform.world().condition("Reconciling");
     assert!(
-        text.contains("the kubelet writes it to the files of a pod"),
+        text.contains("the kubelet updates the mounted files"),
         "{text}"
     );
     for (config, used) in [
@@ -156,7 +156,7 @@ async fn agents_of_the_daemon_set_reload_too() {
     for _ in 0..40 {
         platform.round(&operator).await;
         let text = platform.world().condition("Reconciling");
-        awaited |= text.contains("client agents have yet to load");
+        awaited |= text.contains("client agents have not loaded");
     }
     assert!(awaited, "{}", platform.why());
     assert_eq!(platform.world().used("log_level"), vec![json!("DEBUG"); 2]);

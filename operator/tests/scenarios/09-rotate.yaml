@@ -64,4 +64,4 @@ expect:
   restartFirstWithoutBootstrap:
     server: demo-server-0
     leave: true
-says: "leaves gracefully, to come back without -bootstrap"
+says: "leaves gracefully, to restart without -bootstrap"

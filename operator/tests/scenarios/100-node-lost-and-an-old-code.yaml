@@ -36,4 +36,4 @@ expect:
       needed: 2
       lost: [demo-server-1, demo-server-2]
       offer: {survivor: demo-server-0, lastLogIndex: 100, code: "a9c58e234a"}
-says: "do not report"
+says: "are not reporting"

@@ -15,4 +15,4 @@ observed:
 expect:
   stopUnformed:
     server: demo-server-0
-says: "formed nothing"
+says: "formed no cluster"

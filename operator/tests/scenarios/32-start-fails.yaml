@@ -50,4 +50,4 @@ observed:
 expect:
   stalled:
     startFails: {agent: demo-server-2, times: 3, error: "bind 127.0.0.3:8300: address already in use"}
-says: "ended 3 times before it answered: bind 127.0.0.3:8300"
+says: "exited 3 times without responding: bind 127.0.0.3:8300"

@@ -24,4 +24,4 @@ expect:
   restartFirstWithoutBootstrap:
     server: demo-server-0
     leave: false
-says: "demo-server-0 stops, to come back without -bootstrap"
+says: "demo-server-0 stops, to restart without -bootstrap"

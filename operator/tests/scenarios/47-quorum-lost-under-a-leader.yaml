@@ -49,4 +49,4 @@ expect:
       alive: 1
       needed: 2
       offer: {survivor: demo-server-0, lastLogIndex: 100, code: "afeeebcd4e"}
-says: "recover with demo-server-0, which has most entries (up to index 100)"
+says: "recover with demo-server-0, which has the longest log (up to index 100)"

@@ -51,4 +51,4 @@ expect:
     raftId: "7"
     lastLogTerm: 2
     lastLogIndex: 100
-says: "demo-server-0 goes on alone with its log up to 2-100"
+says: "demo-server-0 continues as the only voter, with its log up to 2-100"

@@ -67,4 +67,4 @@ observed:
       process: {exited: {}}
       raftData: present
 expect: endHibernation
-says: "the hibernation is over"
+says: "hibernation has ended"

@@ -18,4 +18,4 @@ observed:
         running: {revision: old, trouble: "Unschedulable: 0/3 nodes are available"}
       raftData: present
 expect: endHibernation
-says: "changes of the spec are taken up"
+says: "spec changes are applied"

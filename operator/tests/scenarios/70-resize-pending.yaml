@@ -71,4 +71,4 @@ observed:
 expect:
   wait:
     resize: {server: demo-server-1, reason: "Deferred: no room"}
-says: "does not have the new resources yet: Deferred"
+says: "is not resized yet: Deferred"

@@ -63,4 +63,4 @@ observed:
 expect:
   stalled:
     copyFailed: {from: 'http://old:8500', error: 'the token was refused'}
-says: "is not copied: the token was refused; it is tried again"
+says: "could not be copied: the token was refused; the copy is retried"

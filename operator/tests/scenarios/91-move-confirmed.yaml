@@ -7,4 +7,4 @@ observed:
     demo-server-2: {raftData: present}
 expect:
   moveVolumes: {from: prod/demo}
-says: "continue the cluster"
+says: "take over the cluster"

@@ -25,4 +25,4 @@ observed:
 expect:
   stalled:
     quorumLost: {voters: 3, alive: 1, needed: 2, lost: [demo-server-1, demo-server-2]}
-says: "the nodes of demo-server-1, demo-server-2 do not report: bring them back"
+says: "the nodes of demo-server-1, demo-server-2 are not reporting: bring them back"

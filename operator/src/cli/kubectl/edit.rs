@@ -31,7 +31,7 @@ pub(super) struct SnapshotArgs {
     /// cluster]
     #[arg(long, conflicts_with = "pvc")]
     like: Option<String>,
-    /// Store the snapshot on this PersistentVolumeClaim, as CLAIM or CLAIM/FOLDER
+    /// Store the snapshot on this PersistentVolumeClaim, as CLAIM or CLAIM/DIRECTORY
     #[arg(long)]
     pvc: Option<String>,
     /// Return without waiting for the verification
@@ -127,13 +127,13 @@ pub(super) async fn restart(context: &KubeContext, name: Option<&str>) -> anyhow
     let own = cluster.name_any();
     check_not_paused(&cluster)?;
     if cluster.spec.hibernate {
-        bail!("the cluster \"{own}\" hibernates; run `kubectl consulcluster wake` first");
+        bail!("the cluster \"{own}\" is hibernated; run `kubectl consulcluster wake` first");
     }
     let now = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
     let patch = json!({"spec": {"podMetadata": {"annotations": {RESTARTED_AT: now}}}});
     write(context, &own, &patch).await?;
     crate::cli::print(&format!(
-        "{own}: restarting the servers one after another; follow with `kubectl consulcluster status {own} --watch`\n"
+        "{own}: restarting the servers one at a time; follow with `kubectl consulcluster status {own} --watch`\n"
     ))
 }
 
@@ -146,7 +146,7 @@ pub(super) async fn pause(
     let cluster = context.cluster(name).await?;
     let own = cluster.name_any();
     let (done, already) = match paused {
-        true => ("paused: the operator observes only", "paused already"),
+        true => ("paused: the operator observes only", "already paused"),
         false => ("resumed", "not paused"),
     };
     if cluster.spec.paused == paused {
@@ -168,9 +168,9 @@ pub(super) async fn hibernate(
     let (done, already) = match hibernate {
         true => (
             "stopping all agents; their data is kept",
-            "hibernates already",
+            "already hibernated",
         ),
-        false => ("waking up", "does not hibernate"),
+        false => ("waking up", "not hibernated"),
     };
     if cluster.spec.hibernate == hibernate {
         return crate::cli::print(&format!("{own}: {already}\n"));

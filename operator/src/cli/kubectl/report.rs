@@ -39,7 +39,7 @@ pub(super) struct ReportArgs {
     /// File to write, or - for standard output [default: consulcluster-NAMESPACE-NAME-TIME.tar.gz]
     #[arg(long, short)]
     output: Option<PathBuf>,
-    /// Also record the servers' debug logs and metrics for this time, for example 30s
+    /// Also record the servers' debug logs and metrics for this duration, for example 30s
     #[arg(long, default_value = "0s")]
     duration: GoDuration,
     /// Namespace of the operator [default: found by its label]
@@ -84,7 +84,7 @@ pub(super) async fn run(context: &KubeContext, args: &ReportArgs) -> anyhow::Res
         }
     };
     for gap in gaps {
-        eprintln!("not in the report: {gap}");
+        eprintln!("missing from the report: {gap}");
     }
     match to_stdout {
         true => Ok(()),
@@ -150,12 +150,12 @@ operator  {operators}
 
 status.txt   output of `kubectl consulcluster status`
 objects/     Kubernetes objects of the cluster, their Events, nodes and storage classes
-agents/      answers of the servers, as `agent debug` collects them
+agents/      API responses of the servers, as `agent debug` collects them
 logs/        logs of all containers; .previous.log is from before the last restart
 operator/    the operator's pods and logs, which may mention other clusters
 
-Secrets were left out. {} replaces tokens, keys, passwords, and what looks like one. Of Secrets there
-are only names, versions and sizes. Names, addresses and labels are not changed: look through the
+Secrets were left out. {} replaces tokens, keys, passwords and similar values. Secrets are listed
+by name, version and size only. Names, addresses and labels are not changed: review the
 files before you publish them.
 ",
         env!("CARGO_PKG_VERSION"),

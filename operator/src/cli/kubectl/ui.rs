@@ -28,7 +28,7 @@ const TURN_ON: &str = r#"{"spec":{"config":{"ui_config":{"enabled":true}}}}"#;
 pub(super) struct UiArgs {
     /// Name of the ConsulCluster; optional if the namespace has only one
     cluster: Option<String>,
-    /// Port of 127.0.0.1 for the browser [default: a free one]
+    /// Local port to listen on, on 127.0.0.1 [default: any free port]
     #[arg(long)]
     port: Option<u16>,
     /// Only print the address
@@ -62,12 +62,14 @@ fn why_missing(cluster: &ConsulCluster, namespace: &str) -> String {
     let name = cluster.name_any();
     match web_interface(&cluster.spec) {
         None => format!(
-            "the web interface of \"{name}\" is off; to turn it on, and restart the agents one at a time: \
-             kubectl patch consulcluster {name} -n {namespace} --type merge -p '{TURN_ON}'"
+            "the web interface of \"{name}\" is disabled; to enable it (the agents restart one at \
+             a time), run: kubectl patch consulcluster {name} -n {namespace} --type merge -p \
+             '{TURN_ON}'"
         ),
         Some(_) => format!(
-            "the web interface of \"{name}\" is on, and its servers do not have it yet; they may have to restart \
-             (kubectl consulcluster status {name} -n {namespace}), or to get a newer image"
+            "the web interface of \"{name}\" is enabled, but its servers do not serve it yet; \
+             they may need a restart (kubectl consulcluster status {name} -n {namespace}), or a \
+             newer image"
         ),
     }
 }
@@ -78,15 +80,16 @@ fn greeting(cluster: &ConsulCluster, namespace: &str, address: &str) -> String {
     let token = if security::stages(cluster).acl > Stage::Disabled {
         let secret = names::cluster_secrets(&name);
         format!(
-            "The page asks for an ACL token. This one may do everything:\n\
-             kubectl get secret {secret} -n {namespace} -o go-template='{{{{.data.token | base64decode}}}}'\n"
+            "The page asks for an ACL token. To print the management token:\n\
+             kubectl get secret {secret} -n {namespace} -o go-template='{{{{.data.token | \
+             base64decode}}}}'\n"
         )
     } else if AgentAcl::of(&cluster.spec).enabled {
         "The page asks for an ACL token of the cluster.\n".to_owned()
     } else {
         String::new()
     };
-    format!("{address}\n{token}Ctrl-C ends the connection.\n")
+    format!("{address}\n{token}Press Ctrl-C to stop forwarding.\n")
 }
 
 #[cfg(test)]
@@ -110,10 +113,16 @@ mod tests {
     fn a_missing_page_has_a_remedy() {
         let off = why_missing(&cluster(&json!({})), "prod");
         let remedy = format!("consulcluster demo -n prod --type merge -p '{TURN_ON}'");
-        assert!(off.contains("is off") && off.ends_with(&remedy), "{off}");
+        assert!(
+            off.contains("is disabled") && off.ends_with(&remedy),
+            "{off}"
+        );
         let patch: Value = serde_json::from_str(TURN_ON).unwrap();
         let on = why_missing(&cluster(&patch["spec"]), "prod");
-        assert!(on.contains("is on") && on.contains("status demo"), "{on}");
+        assert!(
+            on.contains("is enabled") && on.contains("status demo"),
+            "{on}"
+        );
     }
 
     #[test]

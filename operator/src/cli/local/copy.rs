@@ -17,9 +17,9 @@ pub(super) fn adopt(cluster_dir: &ClusterDir, mut state: State, agent: &Path) ->
         && let Some(id) = original.cluster_ids().intersection(&ids).next()
     {
         bail!(
-            "{here} is a copy of cluster {id} in {original}, and its agents would take the place of the \
-             original's. To make it a cluster of its own, run `{agent} clone {here}/*/` and start it again. \
-             If it replaces the original, delete or rename {original} first",
+            "{here} is a copy of cluster {id} in {original}, and its agents would impersonate \
+             those of the original. To make it a separate cluster, run `{agent} clone {here}/*/` \
+             and start it again. If it replaces the original, delete or rename {original} first",
             here = here.display(),
             original = original.path().display(),
             agent = agent.display(),

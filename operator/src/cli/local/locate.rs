@@ -67,7 +67,7 @@ pub(super) fn check_is_cluster(dir: &Path) -> anyhow::Result<()> {
     if fs::read_dir(dir)?.flatten().any(ours) {
         return Ok(());
     }
-    bail!("{} is not the folder of a cluster", dir.display())
+    bail!("{} is not a cluster directory", dir.display())
 }
 
 /// The resource as it was last used. Without `state.json` it is derived from the agents' data
@@ -83,7 +83,7 @@ pub(super) fn cluster(cluster_dir: &ClusterDir, state: &State) -> anyhow::Result
         .collect();
     let Some((prefix, _)) = servers.first() else {
         return Err(anyhow!(
-            "{} has neither state.json nor data of a server",
+            "{} has neither state.json nor server data",
             cluster_dir.path().display()
         ));
     };

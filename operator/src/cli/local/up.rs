@@ -54,7 +54,7 @@ pub(in crate::cli) struct Args {
     /// Exit when the cluster is ready and leave the agents running
     #[arg(long)]
     detach: bool,
-    /// Path of the agent binary [default: next to this program, else on PATH]
+    /// Path of the agent binary [default: next to the operator binary, else on PATH]
     #[arg(long, value_name = "PATH", env = "CONSULCLUSTER_AGENT")]
     agent: Option<PathBuf>,
     /// IP address of the first server; the other agents use the following addresses [default:
@@ -190,7 +190,7 @@ impl Up {
             // address.
             Some(base) if !fresh && base != known && !found.is_empty() => {
                 bail!(
-                    "the servers in {} run with addresses from {known} on and keep them until `operator local down`",
+                    "the servers in {} use addresses starting at {known} and keep them until `operator local down`",
                     cluster_dir.path().display()
                 )
             }

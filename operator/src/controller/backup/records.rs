@@ -96,7 +96,7 @@ impl Worker {
             namespace = metadata.namespace,
             snapshot = metadata.name,
             refusal,
-            "result not recorded"
+            "cannot record the result"
         );
         Ok(())
     }

@@ -264,7 +264,7 @@ impl<'a> Look<'a> {
 
     fn changed_meanwhile(&self) -> Verdict {
         let title = self.declared.title();
-        let message = format!("somebody else changes the {title} in Consul at the same time");
+        let message = format!("the {title} was modified concurrently in Consul");
         Verdict::waiting("ChangedMeanwhile", message)
     }
 
@@ -295,10 +295,7 @@ impl<'a> Look<'a> {
             tracing::info!(namespace, resource, ?kind, "written to Consul");
             return;
         }
-        let note = format!(
-            "put back what was changed in Consul: {}",
-            reverted.join(", ")
-        );
+        let note = format!("reverted manual changes in Consul: {}", reverted.join(", "));
         tracing::info!(namespace, resource, ?kind, "{note}");
         self.publish("Reverted", note, false).await;
     }
@@ -314,11 +311,11 @@ impl<'a> Look<'a> {
                 let mut owners = secret.owner_references().iter();
                 if owners.any(|owner| owner.kind == kind && owner.name == self.declared.resource) {
                     let message =
-                        format!("Secret {name} of a former resource is about to be deleted");
+                        format!("Secret {name} of a previous resource is about to be deleted");
                     return halt(Verdict::waiting("SecretExists", message));
                 }
                 let message = format!(
-                    "Secret {name} exists and does not belong to this resource: delete it, or create another ConsulACLToken with another spec.secretName"
+                    "Secret {name} exists and is not owned by this resource: delete it, or create a new ConsulACLToken with a different spec.secretName"
                 );
                 halt(Verdict::stalled("SecretExists", message))
             }
@@ -455,7 +452,7 @@ fn lasting_reason(error: &Error) -> Option<String> {
         Error::Incomplete(reason) => Some(reason.clone()),
         other => {
             let refusal = other.refusal()?;
-            Some(format!("the API server refuses it: {}", one_line(refusal)))
+            Some(format!("the API server rejected it: {}", one_line(refusal)))
         }
     }
 }

@@ -212,7 +212,7 @@ impl Agents {
             let said = agent.way.call(target, Method::PUT, &path, body).await?;
             match said.trim() {
                 "true" => Ok(()),
-                _ => Err("the autopilot settings were changed at the same time".to_owned()),
+                _ => Err("the autopilot settings were modified concurrently".to_owned()),
             }
         };
         bounded(target, CALL_TIME_MAX, call).await
@@ -273,7 +273,7 @@ fn silence(reason: &str) -> String {
     } else if has(&["certificate expired"]) {
         "once status.security shows new certificates, delete the pods so that they load them"
     } else if has(&["certificate", "ACL not found"]) {
-        "the agent was started with another Secret NAME-security: put that one back, or delete the pods one by one so that they load this one"
+        "the agent was started with a different Secret NAME-security: restore that Secret, or delete the pods one at a time so that they load the current one"
     } else {
         return text;
     };

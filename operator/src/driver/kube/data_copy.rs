@@ -85,7 +85,7 @@ impl Kube {
                     if data.get(key).is_some_and(|value| !value.0.is_empty()) {
                         continue;
                     }
-                    format!("the Secret \"{name}\" has no value under \"{key}\": add it")
+                    format!("the Secret \"{name}\" has no value for the key \"{key}\": add it")
                 }
             };
             return Ok(Some(format!("{field}: {problem}")));

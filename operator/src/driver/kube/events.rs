@@ -70,7 +70,7 @@ pub(crate) fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEve
         events.push(normal(
             "ServerStarted",
             format!(
-                "{} runs with -server, without -bootstrap, and does not lead",
+                "{} runs with -server, without -bootstrap, and is not the leader",
                 slot.name
             ),
         ));
@@ -84,7 +84,7 @@ pub(crate) fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEve
     for slot in started().filter(|slot| state.votes(slot)) {
         events.push(normal(
             "PeerAdded",
-            format!("{} added {} as a peer with a vote", first.name, slot.name),
+            format!("{} added {} as a voter", first.name, slot.name),
         ));
     }
     let verified = others().count() > 0

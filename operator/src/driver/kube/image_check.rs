@@ -75,7 +75,7 @@ fn result_of_job(job: Option<&Job>, now: Timestamp) -> CheckResult {
     };
     let created = job.metadata.creation_timestamp.as_ref();
     match created.is_some_and(|at| pod_status::age_seconds(at, now) > POD_SECONDS_MAX) {
-        true => CheckResult::Impossible("Kubernetes creates no pod for the Job".to_owned()),
+        true => CheckResult::Impossible("Kubernetes has not created a pod for the Job".to_owned()),
         false => CheckResult::Open,
     }
 }
@@ -100,9 +100,9 @@ fn result_of_pod(pod: &Pod, now: Timestamp) -> CheckResult {
         Some(problem) => CheckResult::Impossible(problem),
         None if !is_late => CheckResult::Open,
         None if state.is_some_and(|state| state.running.is_some()) => {
-            CheckResult::Refused("it runs something else than an agent".to_owned())
+            CheckResult::Refused("its entrypoint is not the agent".to_owned())
         }
-        None => CheckResult::Impossible("there is no result after 10 minutes".to_owned()),
+        None => CheckResult::Impossible("timed out after 10 minutes".to_owned()),
     }
 }
 
@@ -111,7 +111,7 @@ fn result_of_container(ended: &ContainerStateTerminated) -> CheckResult {
     if ended.exit_code == 0 {
         return match serde_json::from_str::<Report>(said) {
             Ok(report) => CheckResult::Understands(report.formats),
-            Err(_) => CheckResult::Refused("it runs something else than an agent".to_owned()),
+            Err(_) => CheckResult::Refused("its entrypoint is not the agent".to_owned()),
         };
     }
     if said.contains(RELEASE_0_1_0) {
@@ -120,7 +120,7 @@ fn result_of_container(ended: &ContainerStateTerminated) -> CheckResult {
     let said = said.split(HINT).next().unwrap_or_default().trim();
     CheckResult::Refused(match said {
         "" => format!(
-            "it ended with code {}: {}",
+            "it exited with code {}: {}",
             ended.exit_code,
             ended.reason.as_deref().unwrap_or("unknown reason")
         ),
@@ -140,7 +140,7 @@ fn mismatch(understood: &Formats, answers: &BTreeMap<String, Answers>) -> Option
         let (format, version) = first_unknown(understood, in_use)?;
         let own = understood.get(format).map(VersionRange::to_string);
         Some(format!(
-            "{server} uses version {version} of {format}, and the agent in the image understands {}",
+            "{server} uses version {version} of {format}, and the agent in the image supports {}",
             own.as_deref().unwrap_or("none")
         ))
     })

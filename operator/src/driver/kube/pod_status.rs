@@ -23,7 +23,7 @@ const RESTARTS_MAX: i32 = 3;
 
 /// What to do about an agent that ends again and again, if it is not a matter of its node or volume.
 const SETTINGS: &str =
-    "if the cause is a setting, correct spec.config or spec.extraArgs, and it starts again";
+    "if a setting is the cause, correct spec.config or spec.extraArgs and the pod restarts";
 
 /// Configuration hash of a pod or pod template.
 pub(super) fn revision(metadata: &ObjectMeta) -> String {
@@ -192,7 +192,7 @@ fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
     );
     let since = since.filter(|_| is_marked).or(deleted)?.0;
     Some(format!(
-        "its node {node} has not reported since {since}; bring the node back, or make sure that it is off and run: kubectl --namespace {namespace} delete pod {name} --force"
+        "its node {node} has not reported since {since}; bring the node back, or make sure that it is powered off and run: kubectl --namespace {namespace} delete pod {name} --force"
     ))
 }
 
@@ -251,7 +251,7 @@ fn container_problem(status: &ContainerStatus) -> Option<String> {
                 .and_then(|last| last.terminated.as_ref());
             if last.is_some_and(|last| last.reason.as_deref() == Some("OOMKilled")) {
                 return Some(format!(
-                    "OOMKilled: ended {} times for lack of memory; raise the memory limit in the spec",
+                    "OOMKilled: ran out of memory {} times; raise the memory limit in the spec",
                     status.restart_count
                 ));
             }
@@ -263,7 +263,7 @@ fn container_problem(status: &ContainerStatus) -> Option<String> {
                 });
                 let words = message.or(last.reason.as_deref()).unwrap_or_default();
                 format!(
-                    "ended {} times, last with code {}: {}",
+                    "exited {} times, last with code {}: {}",
                     status.restart_count,
                     last.exit_code,
                     words.trim()

@@ -83,7 +83,7 @@ impl Kube {
             all => format!(" and {} more", all - 1),
         };
         let awaited = format!(
-            "client agents have yet to load the changed spec.config, which the kubelet writes to the files of a pod within a minute or two: {}{others}",
+            "client agents have not loaded the changed spec.config yet (the kubelet updates the mounted files within a minute or two): {}{others}",
             first.pod
         );
         targets.truncate(DAEMONS_MAX);

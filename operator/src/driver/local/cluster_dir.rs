@@ -76,7 +76,7 @@ pub enum ClusterDirError {
         source: io::Error,
     },
     /// Another operator uses the directory.
-    #[error("another operator is at work in {}; stop it first", .0.display())]
+    #[error("another operator is running in {}; stop it first", .0.display())]
     Locked(PathBuf),
 }
 
@@ -116,7 +116,7 @@ impl ClusterDir {
             .map_err(disk("open", &path))?;
         match lock.try_lock() {
             Ok(()) => {
-                protect(&dir).map_err(disk("protect the files in", &dir))?;
+                protect(&dir).map_err(disk("restrict the permissions of", &dir))?;
                 Ok(ClusterDir {
                     dir,
                     _lock: Some(lock),

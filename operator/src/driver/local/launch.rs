@@ -201,7 +201,7 @@ impl Local {
         }
         self.stop_and_wait(name).await?;
         if let Some(aside) = self.cluster_dir.move_aside(name, Timestamp::now())? {
-            tracing::info!(node = name, aside = %aside.display(), "moved the raft folder aside");
+            tracing::info!(node = name, aside = %aside.display(), "moved the Raft directory aside");
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ impl Local {
             .cluster_dir
             .move_aside_on(name, token, Timestamp::now())?;
         if let Some(aside) = aside {
-            tracing::info!(node = name, aside = %aside.display(), "moved the raft folder aside");
+            tracing::info!(node = name, aside = %aside.display(), "moved the Raft directory aside");
         }
         // The cause of its failed starts is gone.
         if let Some(agent) = self.agents.get_mut(name) {

@@ -40,7 +40,7 @@ impl Tokens {
             .collect();
         if !missing.is_empty() {
             return Err(format!(
-                "spec.config.acl: default_policy is \"deny\", and {} missing, with which `operator local` asks the agents; any new UUID will do",
+                "spec.config.acl: default_policy is \"deny\", but {} missing; set each to a new UUID, which `operator local` needs to query the agents",
                 match missing.as_slice() {
                     [one] => format!("{one} is"),
                     _ => format!("{} are", missing.join(" and ")),
@@ -72,7 +72,7 @@ impl Tokens {
         match Tokens::of(known) == Tokens::of(now) {
             true => Ok(()),
             false => Err(
-                "spec.config.acl: the running agents do not know tokens.initial_management and tokens.agent_recovery yet; set them with default_policy: allow first, or run `operator local down` before"
+                "spec.config.acl: the running agents do not have tokens.initial_management and tokens.agent_recovery yet; set them with default_policy: allow first, or run `operator local down` first"
                     .to_owned(),
             ),
         }
@@ -125,7 +125,7 @@ mod tests {
         );
         let missing = read(json!({"master": "a", "agent_recovery": ""})).unwrap_err();
         assert!(
-            missing.contains(", and tokens.agent_recovery is missing"),
+            missing.contains(", but tokens.agent_recovery is missing"),
             "{missing}"
         );
         let tokens = read(json!({"master": "a", "agent_recovery": "b"})).unwrap();

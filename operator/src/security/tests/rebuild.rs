@@ -36,7 +36,7 @@ fn a_rebuild_keeps_keys_and_tokens_and_replaces_the_authority() {
     world.settle();
     assert_eq!(world.secrets.gossip_key, before.gossip_key);
     whole(&world, &before);
-    let because = "the private key of the certificate authority was lost".to_owned();
+    let because = "the private key of the CA was lost".to_owned();
     assert!(world.story.contains(&because), "{:?}", world.story);
 }
 

@@ -89,7 +89,10 @@ fn a_lost_quorum_is_recovered_with_the_token_of_the_condition() {
         .nth(1)
         .and_then(|rest| rest.split('"').next());
     let token = token.unwrap_or_else(|| panic!("no token in {text}"));
-    assert!(text.contains("demo-server-0, which has most"), "{text}");
+    assert!(
+        text.contains("demo-server-0, which has the longest"),
+        "{text}"
+    );
     cluster.write("{servers: 3, recovery: {token: not-the-token}}");
     cluster.wait_for("a wrong token does nothing", |status| {
         message(status).starts_with("QuorumLost")
@@ -101,7 +104,10 @@ fn a_lost_quorum_is_recovered_with_the_token_of_the_condition() {
         check(&cluster.server(number), "before", "1");
     }
     let output = cluster.log();
-    assert!(output.contains("demo-server-0 goes on alone"), "{output}");
+    assert!(
+        output.contains("demo-server-0 continues as the only voter"),
+        "{output}"
+    );
     let names = fs::read_dir(cluster.dir().join("demo-server-0/raft"))
         .expect("a folder")
         .flatten();

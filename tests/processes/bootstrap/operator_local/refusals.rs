@@ -51,10 +51,7 @@ fn invalid_input_is_reported_in_one_line_and_starts_no_agent() {
     let output = single_line(run("operator", &["local", "up", "/no/such/file.yaml"]));
     assert!(output.contains("/no/such/file.yaml"), "{output}");
     let output = single_line(run("operator", &["local", "status", "--dir", "/proc"]));
-    assert!(
-        output.contains("is not the folder of a cluster"),
-        "{output}"
-    );
+    assert!(output.contains("is not a cluster directory"), "{output}");
     let output = single_line(run(
         "operator",
         &["local", "destroy", "--yes", "--dir", "/no/such/dir"],
@@ -96,7 +93,7 @@ fn a_second_operator_and_changes_of_immutable_fields_are_rejected() {
     let mut up = cluster.up();
     cluster.wait_until_steady(1);
     let output = cluster.operator("down", &[]).failure();
-    assert!(output.contains("another operator is at work"), "{output}");
+    assert!(output.contains("another operator is running"), "{output}");
     assert_eq!(up.interrupt(), Some(0));
     cluster.write("{servers: 1, datacenter: dc2}");
     let output = cluster.operator("up", &["--detach"]).failure();
@@ -129,7 +126,7 @@ fn a_downgrade_across_a_data_format_is_rejected_with_an_error() {
     fs::write(&file, &newer).expect("the server is stopped");
     let output = cluster.operator("up", &["--detach"]).failure();
     assert!(
-        output.contains("demo-server-2 ended 3 times before it answered")
+        output.contains("demo-server-2 exited 3 times without responding")
             && output.contains("identity.json")
             && output.contains("version 9 is newer than this program"),
         "{output}"

@@ -87,7 +87,7 @@ fn assert_steps_are_printed_in_order(output: &str) {
         "demo-server-2: [WARN] raft: EnableSingleNode disabled, and no known peers. Aborting election.",
         "demo-server-0: [INFO] raft: Added peer 127.0.0.2:8300, starting replication",
         "demo-server-0: [INFO] raft: Added peer 127.0.0.3:8300, starting replication",
-        "demo-server-0 leaves gracefully, to come back without -bootstrap",
+        "demo-server-0 leaves gracefully, to restart without -bootstrap",
     ] {
         assert!(output.contains(line), "{line:?} is missing:\n{output}");
     }

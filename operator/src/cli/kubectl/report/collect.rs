@@ -89,7 +89,7 @@ impl<'a> Collector<'a> {
                 Ok(())
             }
             Err(_) => {
-                self.gap("status.txt: not complete in time".to_owned());
+                self.gap("status.txt: timed out".to_owned());
                 Ok(())
             }
         }
@@ -148,7 +148,10 @@ pub(super) async fn bounded<T>(
 ) -> Result<T, String> {
     match timeout(REQUEST_TIME_MAX, request).await {
         Ok(answer) => answer.map_err(|error| reason(&error)),
-        Err(_) => Err(format!("no answer within {} s", REQUEST_TIME_MAX.as_secs())),
+        Err(_) => Err(format!(
+            "no response within {} s",
+            REQUEST_TIME_MAX.as_secs()
+        )),
     }
 }
 

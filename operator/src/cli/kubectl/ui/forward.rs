@@ -80,7 +80,7 @@ impl<'a> Servers<'a> {
         };
         let secured = handshake(stream, ClientTls::trusting(authorities)?, name);
         let secured = timeout(ANSWER_TIME_MAX, secured).await;
-        Ok(secured.context("no TLS handshake in time")??)
+        Ok(secured.context("TLS handshake timed out")??)
     }
 
     /// Whether a server has a page at this path.
@@ -100,9 +100,9 @@ impl<'a> Servers<'a> {
             Ok::<_, std::io::Error>(line)
         };
         let line = timeout(ANSWER_TIME_MAX, answer).await;
-        let line = line.context("the server does not answer in time")??;
+        let line = line.context("timed out waiting for the server")??;
         let status = line.split(' ').nth(1);
-        let status = status.context("the server ended the connection; try again in a moment")?;
+        let status = status.context("the server closed the connection; try again in a moment")?;
         Ok(status == "200")
     }
 }

@@ -68,11 +68,11 @@ fn a_refusal_is_in_the_words_of_the_agent_or_of_kubernetes() {
             flag,
         ),
         (ended(128, missing), missing),
-        (ended(137, ""), "it ended with code 137: Error"),
-        (ended(0, ""), "it runs something else than an agent"),
+        (ended(137, ""), "it exited with code 137: Error"),
+        (ended(0, ""), "its entrypoint is not the agent"),
         (
             ended(0, "Hello from Docker!"),
-            "it runs something else than an agent",
+            "its entrypoint is not the agent",
         ),
         (
             json!({"state": {"waiting": {"reason": "ErrImagePull", "message": "no match for platform in manifest"}}}),
@@ -148,11 +148,11 @@ fn an_image_must_understand_what_the_servers_use() {
     for (formats, why) in [
         (
             json!({"raft_log": "2"}),
-            "server uses version 2 of raft_log, and the agent in the image understands 1",
+            "server uses version 2 of raft_log, and the agent in the image supports 1",
         ),
         (
             json!({"ft_new": "1", "raft_log": "1"}),
-            "server uses version 1 of ft_new, and the agent in the image understands none",
+            "server uses version 1 of ft_new, and the agent in the image supports none",
         ),
     ] {
         assert_eq!(mismatch(&former, &answers(formats)).as_deref(), Some(why));

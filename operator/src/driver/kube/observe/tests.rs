@@ -272,8 +272,8 @@ fn the_kubelets_reason_for_a_failed_start_is_reported() {
         ),
         (
             waiting("CrashLoopBackOff"),
-            "CrashLoopBackOff: ended 4 times, last with code 1: disk full; if the cause is a setting, \
-             correct spec.config or spec.extraArgs, and it starts again",
+            "CrashLoopBackOff: exited 4 times, last with code 1: disk full; if a setting is the cause, \
+             correct spec.config or spec.extraArgs and the pod restarts",
         ),
         (json!({"running": {}}), ""),
         (json!({"terminated": {"exitCode": 1}}), ""),

@@ -86,7 +86,7 @@ impl Kube {
                     let agents = &self.shared.agents;
                     // Agents that fail to reload are asked again at the next reconciliation.
                     if let Err(error) = agents.tell(target, Method::PUT, "/v1/agent/reload").await {
-                        tracing::debug!(%error, "not reloaded");
+                        tracing::debug!(%error, "cannot reload the agent");
                     }
                 }
                 Ok(())
@@ -118,7 +118,7 @@ impl Kube {
                 cluster = self.name,
                 "created the operator's token in the primary datacenter"
             ),
-            Err(error) => tracing::debug!(cluster = self.name, %error, "token not created"),
+            Err(error) => tracing::debug!(cluster = self.name, %error, "cannot create a token"),
         }
     }
 

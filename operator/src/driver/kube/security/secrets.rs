@@ -106,7 +106,7 @@ impl Kube {
         }
         read_cluster_secrets(secret).map_err(|why| {
             Error::Incomplete(format!(
-                "Secret {name}: {why}; restore it from a copy, or delete it so that it is rebuilt from {}; the running agents are not affected",
+                "Secret {name}: {why}; restore it from a backup, or delete it so that it is rebuilt from {}; the running agents are not affected",
                 self.mounted_secrets_text()
             ))
         })
@@ -117,7 +117,7 @@ impl Kube {
         let name = names::cluster_secrets(&self.name);
         let missing = |why: String| {
             Error::Incomplete(format!(
-                "Secret {name} is missing, which holds the keys, certificates and tokens of this cluster, and it cannot be rebuilt: {why}; restore Secret {name} from a copy, or {}; the running agents are not affected",
+                "Secret {name} is missing and cannot be rebuilt: {why}; it holds this cluster's keys, certificates and tokens: restore Secret {name} from a backup, or {}; the running agents are not affected",
                 self.mounted_secrets_text()
             ))
         };
@@ -241,14 +241,14 @@ impl Kube {
         let name = names::cluster_secrets(&self.name);
         let authority = match security::issues_certificates(&self.cluster) {
             true => {
-                "; the certificate authority is being replaced because its private key was lost: distribute the new ca.crt to applications and external agents"
+                "; the CA is being replaced because its private key was lost: distribute the new ca.crt to applications and external agents"
             }
             false => "",
         };
         Some(ClusterEvent {
             reason: "SecretRebuilt",
             note: format!(
-                "{note}{authority}; find out who deleted it, and keep a copy of Secret {name}"
+                "{note}{authority}; find out who deleted it, and keep a backup of Secret {name}"
             ),
             warning: true,
         })
