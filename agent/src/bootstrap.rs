@@ -151,7 +151,7 @@ impl std::fmt::Display for Reason {
                 write!(f, "{known} of {expected} expected servers are known")
             }
             Reason::Initiator(name) => write!(f, "{name} forms the cluster"),
-            Reason::Conflict { member, carries } => write!(f, "{member} carries {carries}"),
+            Reason::Conflict { member, carries } => write!(f, "{member} has {carries}"),
         }
     }
 }

@@ -37,7 +37,7 @@ pub enum Error {
     #[error("Rate limit reached, try again later")]
     RateLimited,
     /// The provider is not supported.
-    #[error("unknown CA provider {0:?}: this version has the provider \"consul\"")]
+    #[error("unknown CA provider {0:?}: this version only supports the provider \"consul\"")]
     Provider(String),
     /// A secondary datacenter has no CA, or cannot update it, because of the primary datacenter.
     #[error("{0}")]

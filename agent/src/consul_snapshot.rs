@@ -62,7 +62,7 @@ pub(crate) fn read_with(
         match ca::adopt(&config, &roots) {
             Ok(config) => rows.ca = Some((config, roots)),
             Err(error) => {
-                let reason = "this cluster keeps its own certificate authority";
+                let reason = "this cluster keeps its own CA";
                 left_out.add("ConnectCAConfig", reason, &error.to_string());
             }
         }
@@ -128,7 +128,7 @@ impl ConsulSnapshot {
     /// What the client with this token is told once the snapshot is restored. `acl`: whether ACLs are enabled here.
     pub(crate) fn report(&self, token: &str, acl: bool) -> RestoreReport {
         let mut notes = vec![
-            "Nodes of the other cluster whose agents do not run here are removed within a minute, and their sessions end."
+            "Nodes of the other cluster whose agents are not in this cluster are removed within a minute, and their sessions are invalidated."
                 .to_owned(),
         ];
         if acl && !self.store.acl().is_empty() {

@@ -117,7 +117,7 @@ pub(crate) fn run(
         return Ok(reaper::run()?);
     }
     let _temporary = TemporaryDataDir::create(&config)?;
-    let remedy = "stop it, or give this one a data_dir of its own";
+    let remedy = "stop it, or use a different data_dir";
     let _lock = lock_data_dir(&config.data_dir, remedy)?;
     let finished = data_dir::finish(&Env::real(), &config.data_dir);
     finished.map_err(failed("complete the clone in", &config.data_dir))?;

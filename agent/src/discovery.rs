@@ -32,7 +32,7 @@ const OTHERS: [&str; 16] = [
 
 /// What to use in place of a provider that is not supported.
 const ALTERNATIVE: &str =
-    "use addresses, a DNS name that leads to the servers, or provider=k8s on Kubernetes";
+    "use addresses, a DNS name that resolves to the servers, or provider=k8s on Kubernetes";
 
 /// Whether an entry names a provider, and is no address.
 pub(crate) fn has_provider(entry: &str) -> bool {
@@ -80,8 +80,8 @@ fn parse(entry: &str) -> Result<PodQuery, String> {
         Some(other) if OTHERS.contains(&other) => {
             return Err(format!("provider={other} is not supported: {ALTERNATIVE}"));
         }
-        Some(other) => return Err(format!("there is no provider {other:?}: {ALTERNATIVE}")),
-        None => return Err(format!("there is no provider: {ALTERNATIVE}")),
+        Some(other) => return Err(format!("unknown provider {other:?}: {ALTERNATIVE}")),
+        None => return Err(format!("no provider is set: {ALTERNATIVE}")),
     }
     let mut take = |name: &str| settings.remove(name).unwrap_or_default();
     let query = PodQuery {
@@ -99,11 +99,11 @@ fn parse(entry: &str) -> Result<PodQuery, String> {
     match settings.keys().next().map(String::as_str) {
         None => Ok(query),
         Some("kubeconfig") => Err(
-            "provider=k8s takes no kubeconfig: the agent uses the service account of its pod. Outside of Kubernetes, use addresses or a DNS name"
+            "provider=k8s does not support kubeconfig: the agent uses the service account of its pod. Outside of Kubernetes, use addresses or a DNS name"
                 .to_owned(),
         ),
         Some(other) => Err(format!(
-            "provider=k8s has no setting {other:?}: there are namespace, label_selector, field_selector and host_network"
+            "provider=k8s has no setting {other:?}: the settings are namespace, label_selector, field_selector and host_network"
         )),
     }
 }
@@ -174,11 +174,8 @@ mod tests {
                 "provider=aws secret_access_key=hidden",
                 "provider=aws is not supported: use addresses, a DNS name",
             ),
-            (
-                "provider=k9s",
-                "there is no provider \"k9s\": use addresses",
-            ),
-            ("exec=run", "there is no provider: use addresses"),
+            ("provider=k9s", "unknown provider \"k9s\": use addresses"),
+            ("exec=run", "no provider is set: use addresses"),
             (
                 "provider=k8s label_selector=app=consul",
                 "label_selector: a value with = needs double quotes around it",
@@ -195,11 +192,11 @@ mod tests {
             ),
             (
                 "provider=k8s kubeconfig=/x",
-                "provider=k8s takes no kubeconfig: ",
+                "provider=k8s does not support kubeconfig: ",
             ),
             (
                 "provider=k8s label=x",
-                "provider=k8s has no setting \"label\": there are",
+                "provider=k8s has no setting \"label\": the settings are",
             ),
         ] {
             let error = check(entry).unwrap_err();

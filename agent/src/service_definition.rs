@@ -227,7 +227,7 @@ fn check_names(definition: &Value, keys: &[&str]) -> Result<(), String> {
             && !name::is_printable(text)
         {
             return Err(format!(
-                "{key} {text:?} contains a line end, a tab or another character that no request can contain: remove it"
+                "{key} {text:?} contains a newline, a tab or another character that is not allowed in a request: remove it"
             ));
         }
     }

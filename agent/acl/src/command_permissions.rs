@@ -308,7 +308,7 @@ impl ResolvedToken {
 }
 
 fn internal() -> Denied {
-    Denied("Permission denied: only servers themselves do this".to_owned())
+    Denied("Permission denied: only servers may perform this operation".to_owned())
 }
 
 fn has_same_content(known: &Node, new: &Node) -> bool {

@@ -27,7 +27,7 @@ impl ResolvedToken {
         let may_know = known.token.is_empty() || self.may(Resource::Acl, "", Access::Write);
         if !may_know && !finds_the_same(&known, query) {
             return Err(Denied(
-                "Permission denied: this query runs with a token that is hidden from you, so you cannot change which instances it finds. Set Token to your own, or leave it empty"
+                "Permission denied: this query runs with a token that is hidden from you, so you cannot change which instances it finds. Set Token to your own token, or leave it empty"
                     .to_owned(),
             ));
         }

@@ -102,12 +102,12 @@ impl Login {
         let meta = meta_bytes(&self.meta);
         if meta > META_BYTES_MAX {
             return Some(format!(
-                "Meta has {meta} bytes, and may have {META_BYTES_MAX}"
+                "Meta has {meta} bytes; the maximum is {META_BYTES_MAX}"
             ));
         }
         let bearer = self.bearer.0.len();
         (bearer > BEARER_BYTES_MAX).then(|| {
-            format!("the bearer token has {bearer} bytes, and may have {BEARER_BYTES_MAX}")
+            format!("the bearer token has {bearer} bytes; the maximum is {BEARER_BYTES_MAX}")
         })
     }
 

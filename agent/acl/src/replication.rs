@@ -112,14 +112,14 @@ impl Rows {
     pub fn unusable(&self) -> Option<&'static str> {
         if self.tokens.iter().any(|row| row.secret == HIDDEN_SECRET) {
             return Some(
-                "the primary datacenter hides secrets from acl.tokens.replication: to copy tokens takes acl = \"write\"",
+                "the primary datacenter hides secrets from acl.tokens.replication: token replication requires acl = \"write\"",
             );
         }
         let somebody = |row: &Arc<AclToken>| row.accessor != ANONYMOUS_ACCESSOR;
         // The primary has no tokens while its ACLs are disabled or not bootstrapped. Replicating that would lock everybody
         // out.
         (!self.tokens.iter().any(somebody)).then_some(
-            "the primary datacenter has no token: are ACLs on there, and was the first one made?",
+            "the primary datacenter has no tokens: check that ACLs are enabled and bootstrapped there",
         )
     }
 

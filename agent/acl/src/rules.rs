@@ -76,7 +76,7 @@ impl Rules {
         let Value::Object(entries) = document.value else {
             return Err(Invalid::at(
                 document.at,
-                "rules are an object, as in key \"a\" { policy = \"read\" }",
+                "rules must be an object, as in key \"a\" { policy = \"read\" }",
             ));
         };
         let mut rules = Self::default();
@@ -174,7 +174,7 @@ fn named(
         _ => Err(Invalid::at(
             node.at,
             format!(
-                "a rule about {resource} names what it is about: {resource} \"NAME\" {{ policy = \"read\" }}",
+                "a rule for {resource} needs a name: {resource} \"NAME\" {{ policy = \"read\" }}",
                 resource = resource.name()
             ),
         )),
@@ -216,7 +216,7 @@ fn one(
             _ => {
                 let (key, resource) = (&entry.key, resource.name());
                 let text =
-                    format!("unknown key {key:?} in the rule about {resource} {name:?} is ignored");
+                    format!("unknown key {key:?} in the rule for {resource} {name:?} is ignored");
                 rules.ignore(entry.at, text);
             }
         }
@@ -224,7 +224,7 @@ fn one(
     let Some(policy) = policy else {
         return Err(Invalid::at(
             node.at,
-            format!("Invalid {} policy: {name:?} has none", resource.name()),
+            format!("Invalid {} policy: {name:?} has no policy", resource.name()),
         ));
     };
     let mut add = |resource, grant| {
@@ -273,7 +273,7 @@ fn grant(resource: Resource, node: &Node) -> Result<Option<Access>, Invalid> {
             "write" => Ok(Some(Access::Write)),
             _ => wrong(&format!("{word:?}")),
         },
-        _ => wrong("no text"),
+        _ => wrong("a non-string value"),
     }
 }
 
@@ -325,7 +325,7 @@ service "web" { policy = "Write" intentions = "" sentinel { code = "x" } }"#;
         let wanted = [
             "unknown resource \"services\" is ignored (at 1:1)",
             "\"namespace_prefix\" rules need Consul Enterprise, and are ignored (at 2:1)",
-            "unknown key \"sentinel\" in the rule about service \"web\" is ignored (at 4:50)",
+            "unknown key \"sentinel\" in the rule for service \"web\" is ignored (at 4:50)",
         ];
         assert_eq!(warnings, wanted);
     }
@@ -343,7 +343,7 @@ service "web" { policy = "Write" intentions = "" sentinel { code = "x" } }"#;
             ),
             (
                 "service \"a\" { policy = 1 }",
-                "Invalid service policy: no text, not one of deny, read, write (at 1:24)",
+                "Invalid service policy: a non-string value, not one of deny, read, write (at 1:24)",
             ),
             (
                 "key \"a\" { }",
@@ -351,7 +351,7 @@ service "web" { policy = "Write" intentions = "" sentinel { code = "x" } }"#;
             ),
             (
                 "key = \"read\"",
-                "a rule about key names what it is about: key \"NAME\" { policy = \"read\" } (at 1:7)",
+                "a rule for key needs a name: key \"NAME\" { policy = \"read\" } (at 1:7)",
             ),
             (
                 "key \"a\" = \"read\"",

@@ -35,7 +35,7 @@ impl Template {
         }
         if !is_name(name) {
             return Err(format!(
-                "{name:?} is no name for templated policy {:?}: letters, digits, '-', '_' and '.' are, up to 256 of them",
+                "{name:?} is not a valid name for templated policy {:?}: use up to 256 letters, digits, '-', '_' and '.'",
                 self.name
             ));
         }
@@ -50,43 +50,43 @@ pub const TEMPLATES: [Template; 7] = [
     Template {
         name: "builtin/api-gateway",
         id: "00000000-0000-0000-0000-000000000006",
-        description: "What an API gateway needs.",
+        description: "Permissions for an API gateway.",
         rules: "mesh = \"read\"\nnode_prefix \"\" { policy = \"read\" }\nservice_prefix \"\" { policy = \"read\" }\nservice \"{{.Name}}\" { policy = \"write\" }\n",
     },
     Template {
         name: "builtin/dns",
         id: "00000000-0000-0000-0000-000000000005",
-        description: "What it takes to answer DNS.",
+        description: "Permissions to answer DNS queries.",
         rules: "node_prefix \"\" { policy = \"read\" }\nservice_prefix \"\" { policy = \"read\" }\nquery_prefix \"\" { policy = \"read\" }\n",
     },
     Template {
         name: "builtin/node",
         id: "00000000-0000-0000-0000-000000000004",
-        description: "What the agent of one node needs.",
+        description: "Permissions for the agent of one node.",
         rules: "node \"{{.Name}}\" { policy = \"write\" }\nservice_prefix \"\" { policy = \"read\" }\n",
     },
     Template {
         name: "builtin/nomad-client",
         id: "00000000-0000-0000-0000-000000000008",
-        description: "What a client of Nomad needs.",
+        description: "Permissions for a Nomad client.",
         rules: "agent_prefix \"\" { policy = \"read\" }\nnode_prefix \"\" { policy = \"read\" }\nservice_prefix \"\" { policy = \"write\" }\nkey_prefix \"\" { policy = \"read\" }\n",
     },
     Template {
         name: "builtin/nomad-server",
         id: "00000000-0000-0000-0000-000000000007",
-        description: "What a server of Nomad needs.",
+        description: "Permissions for a Nomad server.",
         rules: "acl = \"write\"\nagent_prefix \"\" { policy = \"read\" }\nnode_prefix \"\" { policy = \"read\" }\nservice_prefix \"\" { policy = \"write\" }\n",
     },
     Template {
         name: "builtin/service",
         id: "00000000-0000-0000-0000-000000000003",
-        description: "What one service, its sidecar proxy and its search for others need.",
+        description: "Permissions to register a service and its sidecar proxy, and to discover other services.",
         rules: "service \"{{.Name}}\" { policy = \"write\" }\nservice \"{{.Name}}-sidecar-proxy\" { policy = \"write\" }\nservice_prefix \"\" { policy = \"read\" }\nnode_prefix \"\" { policy = \"read\" }\n",
     },
     Template {
         name: "builtin/workload-identity",
         id: "00000000-0000-0000-0000-000000000009",
-        description: "What one workload identity needs.",
+        description: "Permissions for a workload identity.",
         rules: "identity \"{{.Name}}\" { policy = \"write\" }\n",
     },
 ];

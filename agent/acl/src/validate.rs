@@ -29,7 +29,7 @@ pub fn invalid_step(step: &AclCommand, unix_ms: u64) -> Option<String> {
         AclCommand::SetNamedToken { token, name, .. } => match name.len() {
             ..=TOKEN_NAME_MAX => check_token(token, unix_ms),
             len => Err(format!(
-                "Invalid Token: Name has {len} bytes, and may have {TOKEN_NAME_MAX}"
+                "Invalid Token: Name has {len} bytes; the maximum is {TOKEN_NAME_MAX}"
             )),
         },
         AclCommand::SetPolicy { policy, .. } => check_policy(policy),
@@ -144,7 +144,7 @@ fn check_method(method: &AclMethod) -> Result<(), String> {
     }
     if (1..LIFE_MIN_MS).contains(&method.max_ttl_ms) {
         return Err(
-            "Invalid Auth Method: MaxTokenTTL is 0 for tokens without end, or at least 1m0s"
+            "Invalid Auth Method: MaxTokenTTL must be at least 1m0s, or 0 for tokens that do not expire"
                 .to_owned(),
         );
     }
@@ -180,7 +180,7 @@ fn check_rule(rule: &AclBindingRule) -> Result<(), String> {
         "" => return wrong("no BindType is set".to_owned()),
         other => {
             return wrong(format!(
-                "invalid BindType {other:?}: it is service, node, role, policy or templated-policy"
+                "invalid BindType {other:?}: must be service, node, role, policy or templated-policy"
             ));
         }
     }
@@ -196,7 +196,7 @@ fn check_rule(rule: &AclBindingRule) -> Result<(), String> {
     let good = |part: &str| part.chars().all(|c| is_name(&c.to_string()) || c == '/');
     match name.texts().all(good) {
         true => Ok(()),
-        false => wrong(format!("BindName {:?} is no name", rule.bind_name)),
+        false => wrong(format!("BindName {:?} is not a valid name", rule.bind_name)),
     }
 }
 

@@ -84,7 +84,7 @@ pub enum AddressError {
         reason: &'static str,
     },
     /// A token or password with characters that cannot be sent.
-    #[error("the value for the header {name} has characters that cannot be sent")]
+    #[error("the value for the header {name} contains invalid characters")]
     Header {
         /// The header.
         name: &'static str,

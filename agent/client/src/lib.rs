@@ -125,7 +125,7 @@ pub enum Error {
         reason: String,
     },
     /// Timeout. Whether the request was carried out is unknown.
-    #[error("{} {url:?}: no answer within {}", verb(method), agent_types::duration::print(*waited))]
+    #[error("{} {url:?}: no response within {}", verb(method), agent_types::duration::print(*waited))]
     Timeout {
         /// Method of the request.
         method: Method,
@@ -153,7 +153,7 @@ pub enum Error {
         body: String,
     },
     /// The response body has an unexpected format.
-    #[error("{url:?}: cannot understand the answer: {source}")]
+    #[error("{url:?}: cannot parse the response: {source}")]
     Decode {
         /// URL of the request.
         url: String,

@@ -95,7 +95,7 @@ async fn missing_response_times_out() {
     let error = client.get("/v1/x").await.expect_err("no answer");
     assert!(matches!(error, Error::Timeout { .. }));
     assert!(
-        error.to_string().ends_with("no answer within 20ms"),
+        error.to_string().ends_with("no response within 20ms"),
         "{error}"
     );
     drop(listener);

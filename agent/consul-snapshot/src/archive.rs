@@ -26,11 +26,11 @@ pub(crate) const TEXT_BYTES_MAX: u64 = 1 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// It is truncated, or was changed.
-    #[error("the snapshot of Consul is cut or damaged: {0}")]
+    #[error("the Consul snapshot is truncated or corrupt: {0}")]
     Damaged(String),
     /// The state is too large.
     #[error(
-        "the state in the snapshot of Consul has {bytes} bytes, and this agent can restore up to {STATE_BYTES_MAX}"
+        "the state in the Consul snapshot has {bytes} bytes, but this agent can restore up to {STATE_BYTES_MAX}"
     )]
     TooLarge {
         /// Its size in bytes.
@@ -100,7 +100,7 @@ pub(crate) fn read_with(
         let (_, sum) = known.ok_or_else(|| missing(name))?;
         let line = format!("{sum}  {name}");
         if !sums.lines().any(|known| known == line) {
-            let text = format!("{name} does not have its checksum");
+            let text = format!("{name} does not match its checksum");
             return Err(Error::Damaged(text));
         }
     }

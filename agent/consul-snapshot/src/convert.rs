@@ -96,7 +96,7 @@ impl Conversion {
         let added = match is_default("Namespace") && is_default("Partition") {
             true => self.add_value(kind, value),
             false => {
-                let reason = "it is in a namespace or partition of Consul Enterprise";
+                let reason = "it is in a Consul Enterprise namespace or partition";
                 Err(Refused(reason, name_of(&value)))
             }
         };
@@ -195,9 +195,9 @@ fn without_place(kind: u8) -> &'static str {
         record::SYSTEM_METADATA | record::FEDERATION_STATE => INTERNAL,
         record::LEGACY_ACL => acl::LEGACY,
         record::PEERING | record::PEERING_TRUST_BUNDLE | record::PEERING_SECRET => PEERING,
-        record::RESOURCE => "resources of Consul's second catalog are not supported",
+        record::RESOURCE => "Consul's v2 catalog resources are not supported",
         // Consul refuses the whole snapshot then. But each record says where it ends, so the others can be restored.
-        _ => "this version does not know the type",
+        _ => "this version does not support the type",
     }
 }
 

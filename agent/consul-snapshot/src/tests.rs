@@ -467,8 +467,8 @@ fn unknown_types_are_named_and_skipped() {
     assert_eq!(
         lines(&converted.left_out),
         [
-            "1 Unknown(172): this version does not know the type",
-            "1 Unknown(44): this version does not know the type (new)"
+            "1 Unknown(172): this version does not support the type",
+            "1 Unknown(44): this version does not support the type (new)"
         ]
     );
 }

@@ -82,7 +82,7 @@ impl Shortage {
     /// What to do about it, as a sentence without a capital letter and a full stop.
     pub fn remedy(self) -> &'static str {
         match self {
-            Self::DiskSpace => "free space or inodes, or grow the volume",
+            Self::DiskSpace => "free up disk space or inodes, or grow the volume",
             Self::Descriptors => {
                 "raise the limit of open files (ulimit -n, LimitNOFILE, fs.file-max)"
             }

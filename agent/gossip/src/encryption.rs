@@ -70,7 +70,7 @@ pub(super) enum OpenError {
     #[error("No installed keys could decrypt the message")]
     NoKey,
     /// Its number was received before.
-    #[error("it was received before")]
+    #[error("it is a replay of an earlier message")]
     Replayed,
     /// It is too short.
     #[error("truncated")]

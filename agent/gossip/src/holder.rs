@@ -173,7 +173,7 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(
                         target: "serf",
-                        "this data directory was last used at {address}, where a process accepts connections and does not answer: waiting up to {} s for it to answer or end",
+                        "this data directory was last used at {address}, where a process accepts connections and does not respond: waiting up to {} s for it to respond or exit",
                         FROZEN_TIME_MAX.as_secs()
                     );
                 }

@@ -39,7 +39,7 @@ enum StreamError {
     Closed,
     #[error("unexpected kind of frame")]
     Kind,
-    #[error("no answer within {} s", DEADLINE.as_secs())]
+    #[error("no response within {} s", DEADLINE.as_secs())]
     Deadline,
 }
 

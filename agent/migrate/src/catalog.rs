@@ -124,7 +124,7 @@ pub(crate) fn inventories(
     for row in old.iter().map(NodeRow::of) {
         match (row.is_agent(), scope) {
             (true, CatalogScope::External) => {
-                let reason = "an agent of the old cluster maintains it: -catalog=all copies it";
+                let reason = "an agent of the old cluster manages it: -catalog=all copies it";
                 wanted.leave_out(row.name, reason);
             }
             (true, CatalogScope::All) => add_of_agent(&mut wanted, &row, &agents),

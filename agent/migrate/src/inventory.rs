@@ -134,11 +134,11 @@ fn token(inventory: &mut Inventory, mut row: Value) {
     let is_legacy =
         row.get("Legacy") == Some(&Value::Bool(true)) || !text(&row, "Rules").is_empty();
     if !text(&row, "AuthMethod").is_empty() {
-        let reason = "made by a login: its owner logs in to the new cluster";
+        let reason = "created by a login: its owner must log in to the new cluster";
         return inventory.leave_out(shown, reason);
     }
     if is_legacy {
-        let reason = "a token with rules of its own, which Consul has not supported since 1.11: give it policies with 'consul acl token update -upgrade-legacy', or delete it";
+        let reason = "a legacy token with embedded rules, which Consul has not supported since 1.11: give it policies with 'consul acl token update -upgrade-legacy', or delete it";
         return inventory.fail(shown, reason);
     }
     let mut at_creation = Map::new();
@@ -174,12 +174,12 @@ fn settle_secrets(old: &mut Inventory, new: &Inventory) {
         let own = secret(&object);
         let owner = owners.get(&own).copied();
         if owner.is_some_and(|owner| *owner != accessor) {
-            let reason = "the new side has its secret already, under another accessor ID";
+            let reason = "the new cluster already has its secret ID, under a different accessor ID";
             old.leave_out(accessor, reason);
         } else if owner.is_none() && new.objects.contains_key(&accessor) {
             old.impossible.push(crate::Omission {
                 name: accessor,
-                reason: "the new side has a token with this accessor ID and another secret: delete it there"
+                reason: "the new cluster has a token with this accessor ID and a different secret ID: delete it there"
                     .to_owned(),
             });
         } else {
@@ -269,7 +269,7 @@ fn report_other_ids(old: &mut Inventory, new: &Inventory) {
     });
     for (name, id, there) in ids.collect::<Vec<_>>() {
         let reason = format!(
-            "its ID {id} is {there} on the new side: delete it there, and copy it again. Only agents since 0.3.0 keep IDs"
+            "its ID {id} is {there} in the new cluster: delete it there, and copy it again. Only agents since 0.3.0 keep IDs"
         );
         old.fail(name, reason);
     }
@@ -290,7 +290,7 @@ pub(crate) fn strip_intention_ids(old: &mut Inventory) {
     for name in stripped {
         old.fail(
             name,
-            "copied without the IDs and Meta of its intentions, which the new side cannot keep",
+            "copied without the IDs and Meta of its intentions, which the new cluster cannot keep",
         );
     }
 }

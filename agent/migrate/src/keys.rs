@@ -250,7 +250,7 @@ impl Keys<'_> {
                 (Entries::Read(old), Entries::Read(new)) => (old, new),
                 (Entries::Refused(side), _) | (_, Entries::Refused(side)) => {
                     let reason = format!(
-                        "{side} refuses its name in a URL, and the keys whose names begin alike are too large to be read together"
+                        "{side} rejects its name in a URL, and the keys with the same prefix are too large to be read together"
                     );
                     let names = keys[piece.range].iter().cloned();
                     tally.failed.extend(names.map(|name| Omission {
@@ -372,7 +372,7 @@ impl Keys<'_> {
         }
         if response.status == StatusCode::BAD_REQUEST {
             return Ok(Err(format!(
-                "{} refuses its name in a URL: delete it there with a transaction",
+                "{} rejects its name in a URL: delete it there with a transaction",
                 Side::New
             )));
         }

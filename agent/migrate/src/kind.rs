@@ -85,11 +85,11 @@ impl Kind {
         {
             match Self::ALL.into_iter().find(|kind| kind.name() == name) {
                 Some(kind) => chosen.push(kind),
-                None => return Err(format!("there is no kind {name:?}: {}", Self::choice())),
+                None => return Err(format!("unknown kind {name:?}: {}", Self::choice())),
             }
         }
         if chosen.is_empty() {
-            return Err(format!("no kind is named: {}", Self::choice()));
+            return Err(format!("no kind specified: {}", Self::choice()));
         }
         chosen.sort_unstable();
         chosen.dedup();
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn unknown_and_missing_names_are_refused_with_the_choice() {
-        for (text, wanted) in [("keys,locks", "\"locks\""), (" ,", "no kind is named")] {
+        for (text, wanted) in [("keys,locks", "\"locks\""), (" ,", "no kind specified")] {
             let error = Kind::parse_list(text).unwrap_err();
             assert!(error.contains(wanted), "{error}");
             assert!(error.contains("choose from policies, roles"), "{error}");

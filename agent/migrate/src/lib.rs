@@ -42,7 +42,7 @@ pub enum Error {
         source: Box<agent_client::Error>,
     },
     /// An answer is not the expected JSON.
-    #[error("{side}: {path}: cannot understand the answer: {source}")]
+    #[error("{side}: {path}: cannot parse the response: {source}")]
     Decode {
         /// The cluster.
         side: Side,
@@ -63,7 +63,7 @@ pub enum Error {
     },
     /// The token may see only a part, and this version would not say so.
     #[error(
-        "{side}: before version 1.11, Consul does not say what it hides from a token: use one with the policy global-management"
+        "{side}: before version 1.11, Consul does not report results that ACLs filtered: use a token with the policy global-management"
     )]
     Unreliable {
         /// The cluster.
@@ -71,7 +71,7 @@ pub enum Error {
     },
     /// The token does not see secrets.
     #[error(
-        "{side}: the token may not read the secrets of {}: it needs acl = \"write\"; or name other kinds with -only",
+        "{side}: the token may not read the secrets of {}: it needs acl = \"write\"; or select other kinds with -only",
         kind.name()
     )]
     Hidden {
@@ -88,7 +88,7 @@ pub enum Error {
     },
     /// ACL objects cannot be copied.
     #[error(
-        "the old side has ACLs and the new side has not: set acl.enabled there, or name the kinds to copy with -only"
+        "the old cluster has ACLs enabled, but the new one does not: set acl.enabled there, or select the kinds to copy with -only"
     )]
     AclsDisabled,
     /// The cluster would be copied to itself.

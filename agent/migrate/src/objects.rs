@@ -165,7 +165,7 @@ impl Objects<'_> {
         match text(&created, "ID") {
             id if id == query.id => Ok(()),
             id => Err(Refusal::lasting(format!(
-                "the new side gave it another ID, {id}"
+                "the new cluster gave it another ID, {id}"
             ))),
         }
     }
@@ -204,7 +204,7 @@ fn summarize(
         .left_out
         .extend(comparison.diverged.iter().map(|name| Omission {
             name: (*name).to_owned(),
-            reason: "the new side has changed it since it was copied".to_owned(),
+            reason: "the new cluster has changed it since it was copied".to_owned(),
         }));
     tally.only_new.extend(comparison.only_new.iter().copied());
     // What earlier rounds have written counts as written, although it is the same by now.

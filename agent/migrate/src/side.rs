@@ -25,8 +25,8 @@ pub enum Side {
 impl fmt::Display for Side {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Side::Old => "the old side (-from)",
-            Side::New => "the new side (-to)",
+            Side::Old => "the old cluster (-from)",
+            Side::New => "the new cluster (-to)",
         })
     }
 }

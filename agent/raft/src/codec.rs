@@ -31,7 +31,7 @@ const KIND_MEMBERSHIP: u8 = 2;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The value was written by a newer program, or is not one of these values at all.
-    #[error("unknown format version {0}, this program reads {VERSION}")]
+    #[error("unknown format version {0}, this binary supports {VERSION}")]
     Version(u8),
     /// The bytes end too early.
     #[error("truncated value")]

@@ -6,7 +6,7 @@ use super::types::TypeConfig;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// This server is not the leader. Nothing was proposed.
-    #[error("this server does not lead")]
+    #[error("this server is not the leader")]
     NotLeader,
     /// Leadership was lost: the entry may or may not be committed.
     #[error("leadership was lost; the outcome is unknown")]

@@ -44,7 +44,7 @@ pub enum Error {
     },
     /// The file is not valid.
     #[error(
-        "{path} is not a raft identity of this version: {reason}; put it back from a copy of the folder, or move the whole raft folder aside to let this server join anew"
+        "{path} is not a raft identity of this version: {reason}; restore it from a backup, or move the whole raft directory aside so that this server rejoins without data"
     )]
     Malformed {
         /// The file.
@@ -54,7 +54,7 @@ pub enum Error {
     },
     /// There is Raft data but no identity.
     #[error(
-        "{0} is missing although there is raft data beside it; put it back from a copy of the folder, or move the whole raft folder aside to let this server join anew"
+        "{0} is missing although there is raft data beside it; restore it from a backup, or move the whole raft directory aside so that this server rejoins without data"
     )]
     Missing(PathBuf),
     /// The folder belongs to another cluster.
@@ -220,7 +220,7 @@ fn parse(bytes: &[u8]) -> Result<Content, String> {
     let content: Content = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
     if content.version != 1 {
         return Err(format!(
-            "version {} is newer than this program",
+            "version {} is newer than this binary",
             content.version
         ));
     }

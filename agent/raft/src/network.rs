@@ -396,7 +396,7 @@ impl Peer {
                 self.matched = None;
                 tracing::warn!(
                     target: "raft",
-                    "{} has lost log entries that it had stored, so its disk went back in time: sending them again",
+                    "{} has lost log entries that it had stored, so its disk was rolled back: sending them again",
                     self.name
                 );
             }

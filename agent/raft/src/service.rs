@@ -167,7 +167,7 @@ impl Service {
     fn check_route(&self, route: Route, adopts: bool) -> Result<(), Rejection> {
         if route.to != self.identity.raft_id() {
             return Err(Rejection::Refused(format!(
-                "this is raft server {}, not {}: the address was reused, or its raft folder is new",
+                "this is raft server {}, not {}: the address was reused, or its raft directory is new",
                 self.identity.raft_id(),
                 route.to
             )));
@@ -599,7 +599,7 @@ mod tests {
             (&[section(&bytes), end(2)], "received 1 of 2 sections"),
             (
                 &[section(&bytes[..bytes.len() - 1]), end(1)],
-                "a section is cut",
+                "a section is truncated",
             ),
             (&[section(&newer), end(1)], "version 9"),
             (&[changed.into(), end(1)], "wrong checksum"),

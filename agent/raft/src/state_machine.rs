@@ -432,7 +432,7 @@ mod tests {
             .write_all_at(b"damaged", file.size_bytes() - 300_000)
             .unwrap();
         let error = |threads| load(&file, threads).err().map(|error| error.to_string());
-        assert!(error(true).is_some_and(|text| text.contains("wrong checksum")));
+        assert!(error(true).is_some_and(|text| text.contains("checksum mismatch")));
         assert_eq!(error(true), error(false));
     }
 }

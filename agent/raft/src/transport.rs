@@ -75,10 +75,10 @@ pub enum Error {
     #[error("connection lost: {0}")]
     Lost(#[source] io::Error),
     /// No response in time. The outcome is unknown.
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Timeout(Duration),
     /// Too many calls wait for responses of this server. This one was not sent.
-    #[error("too many calls to {0} are under way")]
+    #[error("too many concurrent calls to {0}")]
     Busy(SocketAddr),
     /// The other side speaks no version of this protocol that this one speaks. Nothing was sent.
     #[error("protocol version {found}, this node speaks {own}: run the same version everywhere")]

@@ -143,7 +143,7 @@ impl SnapshotPart {
             Some((1, rest)) => {
                 let (crc, section) = rest.split_first_chunk().ok_or("truncated section")?;
                 if crc32c::crc32c(section) != u32::from_le_bytes(*crc) {
-                    return Err("wrong checksum of a section");
+                    return Err("section checksum mismatch");
                 }
                 Ok(Self::Section(frame.slice(5..)))
             }

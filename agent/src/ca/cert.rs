@@ -157,7 +157,7 @@ fn validate_root(pem: &str, key: &KeyPair, stamp: Stamp) -> Result<(), Error> {
         return refuse("it is not a CA certificate");
     }
     if cert.public_key().raw != key.subject_public_key_info() {
-        return refuse("it does not belong to the PrivateKey");
+        return refuse("it does not match the PrivateKey");
     }
     let now = i64::try_from(stamp.now_ms / 1000).unwrap_or(i64::MAX);
     if cert.validity().not_after.timestamp() <= now {
@@ -248,7 +248,7 @@ pub(super) fn new_key_type(kind: KeyKind) -> (&'static str, u32) {
 pub(super) fn read_key(pem: &str) -> Result<KeyPair, Error> {
     signing_key::read(pem).ok_or_else(|| {
         Error::Settings(
-            "PrivateKey: not a key in PEM (PKCS #8, EC or RSA) of a kind that this version can sign with"
+            "PrivateKey: not a PEM-encoded key (PKCS #8, EC or RSA) of a type that this version can sign with"
                 .to_owned(),
         )
     })
@@ -256,7 +256,7 @@ pub(super) fn read_key(pem: &str) -> Result<KeyPair, Error> {
 
 pub(super) fn read_cert(pem: &str) -> Result<CertificateDer<'static>, Error> {
     CertificateDer::from_pem_slice(pem.as_bytes())
-        .map_err(|_| Error::Settings("RootCert: not a certificate in PEM".to_owned()))
+        .map_err(|_| Error::Settings("RootCert: not a PEM-encoded certificate".to_owned()))
 }
 
 pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {

@@ -124,7 +124,7 @@ pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettin
         return Err("leaf cert TTL must be greater or equal than 1s".to_owned());
     }
     if settings.private_key.is_empty() && !settings.root_cert.is_empty() {
-        return Err("RootCert needs the PrivateKey that belongs to it".to_owned());
+        return Err("RootCert needs the matching PrivateKey".to_owned());
     }
     let has_no_effect = |key: &&String| *key == "RotationPeriod" || !NAMES.contains(&key.as_str());
     Ok(ParsedSettings {
@@ -390,7 +390,7 @@ mod tests {
             ),
             (
                 json!({"RootCert": "x"}),
-                "RootCert needs the PrivateKey that belongs to it",
+                "RootCert needs the matching PrivateKey",
             ),
         ] {
             assert_eq!(parse(value.clone()).unwrap_err(), wanted, "{value}");

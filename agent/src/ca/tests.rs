@@ -279,10 +279,13 @@ fn user_provided_root_signs() {
     }
     assert_eq!(ca.store.ca_roots().len(), 2);
     for (config, wanted) in [
-        (json!({"PrivateKey": "x"}), "PrivateKey: not a key in PEM"),
+        (
+            json!({"PrivateKey": "x"}),
+            "PrivateKey: not a PEM-encoded key",
+        ),
         (
             json!({"PrivateKey": key, "RootCert": "x"}),
-            "RootCert: not a certificate in PEM",
+            "RootCert: not a PEM-encoded certificate",
         ),
         (
             json!({"PrivateKey": key, "RootCert": leaf.cert}),
@@ -290,7 +293,7 @@ fn user_provided_root_signs() {
         ),
         (
             json!({"PrivateKey": key, "RootCert": old.root_cert}),
-            "RootCert: it does not belong to the PrivateKey",
+            "RootCert: it does not match the PrivateKey",
         ),
     ] {
         let error = ca.set(config, NOW).unwrap_err().to_string();

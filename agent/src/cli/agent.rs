@@ -45,13 +45,13 @@ struct AgentFlags {
     /// Addresses on which HTTP, HTTPS and DNS listen, separated by spaces [default: 127.0.0.1]
     #[arg(long)]
     client: Option<String>,
-    /// Configuration file or folder of such files, also as -config-dir; may be repeated
+    /// Configuration file or directory of configuration files, also as -config-dir; may be repeated
     #[arg(long, alias = "config-dir")]
     config_file: Vec<PathBuf>,
     /// Format of all configuration files: json or hcl [default: by file extension]
     #[arg(long)]
     config_format: Option<String>,
-    /// Folder for persistent data
+    /// Directory for persistent data
     #[arg(long)]
     data_dir: Option<String>,
     /// Name of the datacenter [default: dc1]
@@ -60,10 +60,10 @@ struct AgentFlags {
     /// Wait time of a blocking query without the wait parameter [default: 300s]
     #[arg(long)]
     default_query_time: Option<GoDuration>,
-    /// Development mode: a single server on the loopback address, with a temporary data folder
+    /// Development mode: a single server on the loopback address, with a temporary data directory
     #[arg(long)]
     dev: Option<bool>,
-    /// Do not store gossip encryption keys in the data folder
+    /// Do not store gossip encryption keys in the data directory
     #[arg(long)]
     disable_keyring_file: Option<bool>,
     /// Gossip encryption key: 16, 24 or 32 bytes in base64
@@ -108,10 +108,10 @@ struct AgentFlags {
     /// Minimum level of log messages: trace, debug, info, warn or error [default: info]
     #[arg(long)]
     log_level: Option<String>,
-    /// Size in bytes from which the log file is rotated; 0 is any size [default: 0]
+    /// Size in bytes at which the log file is rotated; 0 is unlimited [default: 0]
     #[arg(long)]
     log_rotate_bytes: Option<i64>,
-    /// Age from which the log file is rotated [default: 24h if another -log-rotate flag is set]
+    /// Age at which the log file is rotated [default: 24h if another -log-rotate flag is set]
     #[arg(long)]
     log_rotate_duration: Option<GoDuration>,
     /// Number of old log files to keep; 0 keeps all, -1 none [default: 0]
@@ -186,7 +186,7 @@ struct AgentFlags {
     /// Path of the web interface [default: /ui/]
     #[arg(long)]
     ui_content_path: Option<String>,
-    /// Serve the files of this folder as the web interface, instead of the built-in one
+    /// Serve the files of this directory as the web interface, instead of the built-in one
     #[arg(long)]
     ui_dir: Option<String>,
 }
@@ -457,15 +457,15 @@ mod tests {
             "auto_reload_config",
             "log_json",
             "log_file",
-            "log_rotate_bytes and the like",
+            "log_rotate_bytes and related settings",
             "pid_file",
             "domain",
             "dns_config",
             "default_query_time",
             "max_query_time",
             "raft_trailing_logs",
-            "check_output_max_size and the like",
-            "retry_join_wan and the like",
+            "check_output_max_size and related settings",
+            "retry_join_wan and related settings",
             "ui_config",
         ] {
             assert!(diff.restart.contains(&key), "{key}");

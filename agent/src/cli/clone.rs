@@ -11,9 +11,9 @@ use crate::data_dir::{self, BEFORE_CLONE, Role};
 use agent_env::Env;
 use agent_raft::Position;
 
-/// Turns copies of the data directories of a cluster into a new cluster with the same data, a new cluster ID, and no
-/// memory of the original's agents. The server with the most complete log becomes the only voter; the others join it
-/// as new servers. Nothing is deleted.
+/// Turns copies of the data directories of a cluster into a new cluster with the same data, a new
+/// cluster ID, and no record of the original's agents. The server with the most complete log
+/// becomes the only voter; the others join it as new servers. Nothing is deleted.
 #[derive(Parser)]
 struct Flags {
     /// Copied data directories of stopped servers and clients
@@ -51,7 +51,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     for (directory, _) in &plan {
         let committed = data_dir::commit(&env, directory);
-        committed.map_err(failed(directory, "correct that, and run the command again"))?;
+        committed.map_err(failed(directory, "fix this and run the command again"))?;
     }
     if let Some(Source { cluster: from, .. }) = source {
         writeln!(io.out, "Cloned cluster {from} as cluster {cluster}")?;
@@ -68,10 +68,11 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     writeln!(
         io.out,
-        "The former files are in {BEFORE_CLONE}TIME in each directory.\n\
-         Next: remove the original's addresses from retry_join and retry_join_wan, and any node_id. Start the agents \
-         without -bootstrap, and join them to the voter.\n\
-         Servers on other machines start with empty data directories: each run of this command makes a cluster of its own."
+        "The previous files are in {BEFORE_CLONE}TIME in each directory.\n\
+         Next: remove the original's addresses from retry_join and retry_join_wan, and any \
+         node_id. Start the agents without -bootstrap, and join them to the voter.\n\
+         Servers on other machines start with empty data directories: each run of this command \
+         creates a separate cluster."
     )?;
     Ok(0)
 }
@@ -113,7 +114,7 @@ async fn most_complete<'a>(
     let mut best: Option<Source<'_>> = None;
     for directory in directories {
         let finished = data_dir::finish(env, directory);
-        finished.map_err(failed(directory, "correct that, and run the command again"))?;
+        finished.map_err(failed(directory, "fix this and run the command again"))?;
         let last = data_dir::last_entry(env, directory).await;
         let remedy = "move its raft directory aside to clone the data of the others";
         let Some(last) = last.map_err(failed(directory, remedy))? else {
@@ -124,7 +125,7 @@ async fn most_complete<'a>(
         let cluster = cluster.map_err(failed(directory, remedy))?;
         if let Some(other) = best.filter(|other| other.cluster != cluster) {
             return Err(Failure::Message(format!(
-                "{} belongs to cluster {}, and {} to cluster {cluster}: give the directories of one cluster",
+                "{} belongs to cluster {}, and {} to cluster {cluster}: all directories must belong to the same cluster",
                 other.directory.display(),
                 other.cluster,
                 directory.display()

@@ -163,7 +163,7 @@ pub(super) fn uninstall(io: &mut Io<'_>) -> CommandResult {
 /// # Errors
 /// When no shell is found.
 fn installed_shells(io: &Io<'_>) -> Result<Vec<Hook>, Failure> {
-    let failed = "cannot determine the path of this program";
+    let failed = "cannot determine the path of this binary";
     let program = std::env::current_exe().map_err(Failure::because(failed))?;
     let home = (io.env)("HOME").filter(|home| !home.is_empty());
     let Some(home) = home else {

@@ -158,7 +158,7 @@ async fn write(args: &[String], io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// Deletes the config entry that -kind and -name or a file name.
+/// Deletes a config entry, selected by -kind and -name or by a file.
 #[derive(Parser)]
 struct DeleteFlags {
     #[command(flatten)]

@@ -25,25 +25,25 @@ const INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// Version of the archive's layout in `index.json`.
 const LAYOUT: u8 = 1;
 
-/// Collects diagnostics of an agent into an archive: configuration, members, host, and for some time metrics, log and
-/// profiles.
+/// Collects diagnostics of an agent into an archive: configuration, members, host information, and
+/// metrics, logs and profiles over a period of time.
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]
     api: ApiFlags,
-    /// Create a .tar.gz archive; -archive=false leaves a folder of files [default: true]
+    /// Create a .tar.gz archive; -archive=false leaves a directory of files [default: true]
     #[arg(long, default_value = "true", action = clap::ArgAction::Set)]
     archive: bool,
     /// What to collect: metrics, logs, pprof, host, agent or members; may be repeated [default: all]
     #[arg(long)]
     capture: Vec<String>,
-    /// How long to collect metrics, log and profiles
+    /// How long to collect metrics, logs and profiles
     #[arg(long, default_value = "5m")]
     duration: GoDuration,
     /// Interval between profiles
     #[arg(long, default_value = "30s")]
     interval: GoDuration,
-    /// Path of the archive without .tar.gz, or of the folder [default: consul-debug-UNIXTIME]
+    /// Path of the archive without .tar.gz, or of the directory [default: consul-debug-UNIXTIME]
     #[arg(long, default_value = "")]
     output: String,
 }

@@ -52,7 +52,7 @@ struct Flags {
     /// Print each step
     #[arg(long)]
     verbose: Option<bool>,
-    /// Time without any response after which the command ends
+    /// Time without any response after which the command exits
     #[arg(long, default_value = "1s")]
     wait: GoDuration,
     /// Time for the job to replicate to all servers before nodes are notified

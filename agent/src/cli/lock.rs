@@ -60,7 +60,7 @@ struct Flags {
     /// Maximum number of holders; more than 1 makes the lock a semaphore
     #[arg(long, default_value_t = 1)]
     n: u32,
-    /// Name of the session [default: made from the command and the key]
+    /// Name of the session [default: derived from the command and the key]
     #[arg(long, default_value = "")]
     name: String,
     /// Pass standard input to the command
@@ -205,7 +205,7 @@ async fn hold(
     tokio::select! {
         acquired = acquire(flags, lock, renewal) => acquired?,
         _ = signals.next() => {
-            let text = "Lock acquisition failed: a signal asked to stop";
+            let text = "Lock acquisition failed: interrupted by a signal";
             return Err(Failure::Message(text.into()));
         }
     }
@@ -240,7 +240,7 @@ async fn hold(
         }
     };
     if !running.stop(signal).await {
-        io.warn("Child processes cannot be killed, keeping the lock until they end");
+        io.warn("Child processes cannot be killed, keeping the lock until they exit");
         running.all_ended().await;
     }
     Ok(code)

@@ -22,26 +22,25 @@ mod summary;
 mod validate;
 
 /// Explains what the flags cannot.
-const HELP: &str = "\
-Kinds: policies, roles, auth-methods, binding-rules, tokens, config-entries, intentions, queries, nodes, keys.\n\
-\n\
-The command first prints what it will write. It can be started again, and writes only what still differs: the old cluster \
-wins. Nothing that only the new cluster has is deleted. Sessions, locks, peerings and the certificate authority are not \
-copied. Tokens, prepared queries and intentions keep their IDs. Policies, roles and binding rules get new IDs and keep \
-their names. Built-in policies exist in every cluster. The anonymous token gets the permissions that it has in the old one. \
-The replication token is copied like any other. Tokens made by a login are left out. Names of datacenters in policies and \
-queries stay as they are.\n\
-\n\
-With -follow, a change in the old cluster replaces what the new one has. Something deleted there is deleted in the new \
-cluster if that has not changed it. Ctrl-C or SIGTERM ends it after everything was compared once more; a second one ends it \
-at once.\n\
-\n\
-With -catalog=all, a node web1 of an old agent is registered as web1-migrated, and kept current by -follow. A service that \
-an agent of the new cluster registers under the same node name and ID, or with the same address and port, replaces the \
-copy. Run the command once more when all services have moved: it deregisters the rest.\n\
-\n\
-The variables CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN and so on are about the new cluster. The exit code is 0 if everything was \
-copied or left out on purpose, with -dry-run if nothing is known to fail, and with -verify if nothing differs.";
+const HELP: &str = "Kinds: policies, roles, auth-methods, binding-rules, tokens, config-entries, \
+intentions, queries, nodes, keys.\n\n\
+The command first prints what it will write. It can be run again, and writes only what still \
+differs; in a conflict, the old cluster wins. Nothing that only the new cluster has is deleted. \
+Sessions, locks, peerings and the CA are not copied. Tokens, prepared queries and intentions keep \
+their IDs. Policies, roles and binding rules get new IDs and keep their names. Built-in policies \
+exist in every cluster. The anonymous token gets the permissions that it has in the old one. The \
+replication token is copied like any other. Tokens created by a login are skipped. Names of \
+datacenters in policies and queries stay as they are.\n\n\
+With -follow, a change in the old cluster replaces what the new one has. Deletions are copied \
+too, unless the object was changed in the new cluster. Ctrl-C or SIGTERM stops it after a final \
+comparison; a second signal stops it immediately.\n\n\
+With -catalog=all, a node web1 of an old agent is registered as web1-migrated, and kept current \
+by -follow. A service that an agent of the new cluster registers under the same node name and ID, \
+or with the same address and port, replaces the copy. Run the command once more when all services \
+have moved: it deregisters the rest.\n\n\
+The variables CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN and so on apply to the new cluster. The exit \
+code is 0 if everything was copied or skipped intentionally, with -dry-run if nothing is known to \
+fail, and with -verify if nothing differs.";
 
 /// Copies keys, configuration, ACLs and external services from a Consul cluster to another cluster. Nothing is written to the
 /// old one.
@@ -102,7 +101,7 @@ struct Flags {
     /// Compare both clusters, print what differs, and write nothing; the exit code is 1 if anything differs
     #[arg(long)]
     verify: Option<bool>,
-    /// Nodes to copy: external for those that no agent maintains, or all
+    /// Nodes to copy: external for those that no agent manages, or all
     #[arg(long, default_value = "external")]
     catalog: String,
     /// Kinds to copy, separated by commas [default: all]
@@ -226,8 +225,8 @@ async fn copy(
         return Ok(copied);
     }
     let text = match failed(&copied) {
-        0 => "everything was copied, and changes are".to_owned(),
-        n => format!("{n} objects could not be copied; changes of the others are copied"),
+        0 => "everything was copied; following changes".to_owned(),
+        n => format!("{n} objects could not be copied; following changes to the others"),
     };
     report(flags, Phase::Following, &text, &copied)?;
     screen.follow(&summary::result(&copied));
@@ -314,7 +313,7 @@ impl Flags {
             return Err(Failure::Usage(text.to_owned()));
         };
         if self.from_client_cert.is_some() != self.from_client_key.is_some() {
-            let text = "-from-client-cert and -from-client-key belong together";
+            let text = "-from-client-cert and -from-client-key must be given together";
             return Err(Failure::Usage(text.to_owned()));
         }
         let variables = io.env;
@@ -407,7 +406,7 @@ mod tests {
         let catalog = parsed("-from a -catalog=none").options();
         assert!(complaint(catalog).contains("expected external or all"));
         let only = parsed("-from a -only=locks").options();
-        assert!(complaint(only).contains("-only: there is no kind \"locks\""));
+        assert!(complaint(only).contains("-only: unknown kind \"locks\""));
     }
 
     #[test]

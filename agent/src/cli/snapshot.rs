@@ -33,12 +33,13 @@ enum Command {
 }
 
 /// Last lines of the help of each command.
-const S3_HELP: &str = "FILE may be s3://BUCKET/KEY, an object in S3-compatible storage. The credentials are read from \
-    the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, optionally, AWS_SESSION_TOKEN. Without them, \
-    the role is used that EKS gives to a pod (AWS_WEB_IDENTITY_TOKEN_FILE or AWS_CONTAINER_CREDENTIALS_FULL_URI).";
+const S3_HELP: &str = "FILE may be s3://BUCKET/KEY, an object in S3-compatible storage. The \
+    credentials are read from the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY \
+    and, optionally, AWS_SESSION_TOKEN. Without them, the pod's IAM role on EKS is used \
+    (AWS_WEB_IDENTITY_TOKEN_FILE or AWS_CONTAINER_CREDENTIALS_FULL_URI).";
 
 /// Title of the list of what a snapshot of Consul has and a restore leaves out.
-const LEFT_OUT: &str = "Not everything in the snapshot of Consul has a place here:";
+const LEFT_OUT: &str = "Some objects in the Consul snapshot are not supported:";
 
 /// Connection settings for S3-compatible storage.
 #[derive(Debug, Default, Args)]

@@ -30,7 +30,7 @@ enum CaCommand {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum CertCommand {
-    /// Creates a certificate for a server, a client or the command line
+    /// Creates a certificate for a server, a client or the CLI
     Create,
 }
 

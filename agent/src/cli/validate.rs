@@ -12,8 +12,8 @@ use crate::service_definition::{CheckDefinition, RawDefinition};
 use crate::tls::Tls;
 use crate::tls::expiry::{certificate_files, date};
 
-/// Validates configuration files and folders, and the files that they name, without starting an agent. Also takes the
-/// flags of an agent, and validates them with the files.
+/// Validates configuration files and directories, and the files that they refer to, without
+/// starting an agent. Also takes the flags of an agent, and validates them with the files.
 #[derive(Parser)]
 struct Flags {
     /// Format of all files: json or hcl [default: by file extension]
@@ -28,7 +28,7 @@ struct Flags {
     /// File for the result: why the configuration is invalid, or else what `agent version -format=json` prints
     #[arg(long)]
     report: Option<PathBuf>,
-    /// Configuration files and folders
+    /// Configuration files and directories
     paths: Vec<PathBuf>,
 }
 
@@ -95,7 +95,7 @@ fn check_start(config: &Config) -> Result<(), String> {
     if let Some(found) = folders.find(|path| path.exists())
         && !found.is_dir()
     {
-        return Err(format!("data_dir: {} is not a folder", found.display()));
+        return Err(format!("data_dir: {} is not a directory", found.display()));
     }
     let files = [
         ("log_file", &config.log.file),
@@ -116,10 +116,10 @@ fn check_start(config: &Config) -> Result<(), String> {
             .parent()
             .filter(|folder| !folder.as_os_str().is_empty());
         if folder.is_some_and(|folder| !folder.is_dir()) {
-            return Err(format!("{key}: the folder of {shown} does not exist"));
+            return Err(format!("{key}: the directory of {shown} does not exist"));
         }
         if path.is_dir() {
-            return Err(format!("{key}: {shown} is a folder"));
+            return Err(format!("{key}: {shown} is a directory"));
         }
     }
     check_definitions(config).map_err(|error| error.to_string())
@@ -186,16 +186,16 @@ mod tests {
             ),
             (
                 r#"log_file = "/none/a.log""#,
-                "log_file: the folder of /none/a.log does not exist",
+                "log_file: the directory of /none/a.log does not exist",
             ),
-            (r#"pid_file = "/""#, "pid_file: / is a folder"),
+            (r#"pid_file = "/""#, "pid_file: / is a directory"),
             (
                 r#"data_dir = "/proc/self/status/d""#,
-                "data_dir: /proc/self/status is not a folder",
+                "data_dir: /proc/self/status is not a directory",
             ),
             (
                 r#"addresses { http = "unix:///none/a.sock" }"#,
-                "addresses: the folder of /none/a.sock does not exist",
+                "addresses: the directory of /none/a.sock does not exist",
             ),
             (
                 r#"check { name = "c" service_id = "web" ttl = "1m" }"#,

@@ -149,7 +149,7 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Result<Acl, Er
         "deny" => DefaultPolicy::Deny,
         other => {
             return invalid(format!(
-                "acl.default_policy cannot be {other:?}: it is \"allow\" or \"deny\""
+                "acl.default_policy cannot be {other:?}: must be \"allow\" or \"deny\""
             ));
         }
     };
@@ -160,7 +160,7 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Result<Acl, Er
         "async-cache" => DownPolicy::AsyncCache,
         other => {
             return invalid(format!(
-                "acl.down_policy cannot be {other:?}: it is \"allow\", \"deny\", \"extend-cache\" or \"async-cache\""
+                "acl.down_policy cannot be {other:?}: must be \"allow\", \"deny\", \"extend-cache\" or \"async-cache\""
             ));
         }
     };

@@ -47,7 +47,7 @@ pub(super) fn check(layer: &Layer, server: bool) -> Result<AutoEncrypt, Error> {
     }
     if auto.allow_tls && layer.connect.enabled == Some(false) {
         return invalid(
-            "auto_encrypt.allow_tls needs the certificate authority, which 'connect.enabled = false' disables",
+            "auto_encrypt.allow_tls needs the Connect CA, which 'connect.enabled = false' disables",
         );
     }
     for name in &block.dns_san {
@@ -159,7 +159,7 @@ mod tests {
             ),
             (
                 r#""server": true, "auto_encrypt": {"allow_tls": true}, "connect": {"enabled": false}"#,
-                "auto_encrypt.allow_tls needs the certificate authority",
+                "auto_encrypt.allow_tls needs the Connect CA",
             ),
             (
                 r#""server": true, "auto_encrypt": {"allow_tls": true}"#,

@@ -131,7 +131,7 @@ mod tests {
             ),
             (
                 r#"connect { ca_config { private_key = "x" } }"#,
-                "connect.ca_config: PrivateKey: not a key in PEM (PKCS #8, EC or RSA) of a kind that this version can sign with",
+                "connect.ca_config: PrivateKey: not a PEM-encoded key (PKCS #8, EC or RSA) of a type that this version can sign with",
             ),
         ] {
             assert_eq!(loaded(block).unwrap_err().message(), wanted, "{block}");

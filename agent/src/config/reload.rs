@@ -84,7 +84,7 @@ impl Config {
                 auto_reload_config: "auto_reload_config",
                 autopilot: "autopilot",
                 connect: "connect",
-                encryption: "encrypt and the like",
+                encryption: "encrypt and related settings",
                 quorum_recovery: "quorum_recovery",
                 raft_set_aside: "raft_set_aside",
                 raft_clone: "raft_clone",
@@ -101,8 +101,8 @@ impl Config {
                 pid_file: "pid_file",
                 tagged_addresses: "tagged_addresses",
                 config_entries: "config_entries",
-                check_settings: "check_output_max_size and the like",
-                wan: "retry_join_wan and the like",
+                check_settings: "check_output_max_size and related settings",
+                wan: "retry_join_wan and related settings",
                 primary_datacenter: "primary_datacenter",
                 translate_wan_addrs: "translate_wan_addrs",
             }
@@ -200,7 +200,7 @@ impl Diff {
             (*file == new.log.file, "log_file"),
             (
                 *rotation == new.log.rotation,
-                "log_rotate_bytes and the like",
+                "log_rotate_bytes and related settings",
             ),
         ] {
             if !same {

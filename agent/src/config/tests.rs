@@ -170,12 +170,12 @@ fn syntax_errors_are_reported_with_line_and_column() {
         (
             "a.json",
             "{\"server\": true,}",
-            "a.json:1:17: no item follows the comma before '}': remove it",
+            "a.json:1:17: trailing comma before '}': remove it",
         ),
         (
             "a.json",
             "{\"retry_join\": [\"a\", ]}",
-            "a.json:1:22: no item follows the comma before ']': remove it",
+            "a.json:1:22: trailing comma before ']': remove it",
         ),
         (
             "a.json",
@@ -215,7 +215,7 @@ fn syntax_errors_are_reported_with_line_and_column() {
         (
             "a.hcl",
             "```hcl\nserver = true\n```",
-            "a.hcl:1:1: expected a key, found a fence of Markdown: remove it",
+            "a.hcl:1:1: expected a key, found a Markdown code fence: remove it",
         ),
         (
             "a.hcl",
@@ -240,7 +240,7 @@ fn syntax_errors_are_reported_with_line_and_column() {
         (
             "a.hcl",
             "a = \"\\q\"",
-            "a.hcl:1:6: no such escape in a string: a backslash is written twice",
+            "a.hcl:1:6: invalid escape in a string: write a literal backslash as two",
         ),
         (
             "a.hcl",
@@ -252,7 +252,7 @@ fn syntax_errors_are_reported_with_line_and_column() {
             "a = 01",
             "a.hcl:1:5: not a number: text needs quotes",
         ),
-        ("a.hcl", "/* a", "a.hcl:1:1: this comment has no end"),
+        ("a.hcl", "/* a", "a.hcl:1:1: this comment is not closed"),
         (
             "a.json",
             "{\"servr\": true}",

@@ -76,7 +76,7 @@ fn content_path(text: &str) -> Result<String, Error> {
         ));
     }
     if name.is_empty() {
-        return invalid("ui_config.content_path cannot be /, which leads to the page");
+        return invalid("ui_config.content_path cannot be /, which redirects to the web interface");
     }
     Ok(format!("/{name}/"))
 }

@@ -123,7 +123,7 @@ fn check_keys(layer: &WatchLayer, kind: &str) -> Result<(), String> {
         ("tag", !layer.tag.is_empty()),
     ] {
         if is_set && !allowed.contains(&key) {
-            return Err(format!("{key} has no meaning for this type"));
+            return Err(format!("{key} is not valid for this type"));
         }
     }
     Ok(())
@@ -240,7 +240,7 @@ mod tests {
             ),
             (
                 r#""type": "nodes", "args": "x", "key": "k""#,
-                "key has no meaning for this type",
+                "key is not valid for this type",
             ),
             (
                 r#""type": "nodes", "handler_type": "zz""#,

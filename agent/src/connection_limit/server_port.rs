@@ -99,7 +99,7 @@ impl ServerPort {
             is_server().then(take).flatten()
         });
         if descriptor.is_none() && lacks_descriptor {
-            let effect = "refusing connections of other agents";
+            let effect = "refusing connections from other agents";
             self.warning.log(effect, &self.descriptors);
         }
         Some(CallSlot {

@@ -22,7 +22,7 @@ pub(super) fn if_ordered(config: &Config) -> io::Result<()> {
         let now = Env::real().clock.unix_ms();
         let moved = of_cluster(&config.data_dir, &cluster, now);
         if let Some(path) = moved? {
-            tracing::warn!(target: "agent", "raft data of cluster {cluster} moved aside to {}, as asked", path.display());
+            tracing::warn!(target: "agent", "raft data of cluster {cluster} moved aside to {}, as requested", path.display());
         }
     }
     if let Some(order) = config
@@ -33,7 +33,7 @@ pub(super) fn if_ordered(config: &Config) -> io::Result<()> {
         let now = Env::real().clock.unix_ms();
         let moved = for_token(&config.data_dir, &order.token, now);
         if let Some(path) = moved? {
-            tracing::warn!(target: "agent", "raft data moved aside to {}, as asked by {}", path.display(), order.token);
+            tracing::warn!(target: "agent", "raft data moved aside to {}, as requested by {}", path.display(), order.token);
         }
     }
     Ok(())

@@ -87,7 +87,7 @@ impl ApiServer {
         let response = client.get(&path).await.map_err(|error| error.to_string())?;
         if response.status.as_u16() == 403 {
             return Err(format!(
-                "Kubernetes does not allow this agent to list pods: give its service account a role with the verb list for pods in the namespace {namespace}"
+                "Kubernetes does not allow this agent to list pods: grant its service account the list permission on pods in the namespace {namespace}"
             ));
         }
         let response = response.success().map_err(|error| error.to_string())?;
@@ -287,7 +287,7 @@ mod tests {
         let (found, _) = ask(&[(403, "{}")], &pods(false)).await;
         let error = found.unwrap_err();
         assert!(
-            error.ends_with("the verb list for pods in the namespace consul"),
+            error.ends_with("the list permission on pods in the namespace consul"),
             "{error}"
         );
         let (found, _) = ask(&[(500, "broken")], &pods(false)).await;

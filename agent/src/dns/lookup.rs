@@ -192,7 +192,7 @@ impl<A: Api> Lookup<A> {
         }
         if instances.is_empty() && is_filtered && query.token == HIDDEN_SECRET {
             return Err(rpc::Error::Refused(
-                "the DNS token finds no instances, and this agent is not told the token of this prepared query: ask the DNS of a server, or give the DNS token service:read and node:read".to_owned(),
+                "the DNS token finds no instances, and this agent has no access to the token of this prepared query: query a server's DNS interface, or grant the DNS token service:read and node:read".to_owned(),
             ));
         }
         Ok(builder.instances(service, &instances, ttl))

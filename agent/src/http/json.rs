@@ -110,7 +110,7 @@ impl<'de> Deserialize<'de> for JsonDuration {
             Value::String(text) => duration::parse(&text).map_err(|error| error.to_string()),
             other => match other.as_f64() {
                 Some(number) if number > 0.0 && number < 1e6 => Err(format!(
-                    "{other} has no unit, and would be nanoseconds: write \"{other}s\" for seconds"
+                    "{other} has no unit, and would be read as nanoseconds: write \"{other}s\" for seconds"
                 )),
                 Some(number) if number >= 0.0 => Ok(Duration::from_nanos(number as u64)),
                 _ => Err(format!("{other} is not a duration, like \"30s\"")),

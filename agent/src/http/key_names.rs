@@ -15,7 +15,7 @@ pub(super) fn problem(key: &str) -> Option<&'static str> {
         lower.replace("%2e", ".").replace("%2f", "/")
     };
     let climbs = is_climbing(key) || (key.contains('%') && is_climbing(&decoded()));
-    climbs.then_some("it has the part \"..\", which leads out of a folder")
+    climbs.then_some("it contains the path segment \"..\"")
 }
 
 /// Refuses to write such a key, if the agent's configuration says so. Keys that exist can always be read and deleted.

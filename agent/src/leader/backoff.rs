@@ -85,10 +85,10 @@ impl Subject {
             ),
             Subject::CertificateAuthority => Some("correct connect.ca_config of the servers"),
             Subject::Member(_) => Some(
-                "if this lasts, remove the node that is in its way with PUT /v1/catalog/deregister",
+                "if this persists, remove the conflicting node with PUT /v1/catalog/deregister",
             ),
             Subject::JointConfiguration | Subject::Server { .. } => Some(
-                "if a server of 'operator raft list-peers' is gone for good, remove it with 'operator raft remove-peer'",
+                "if a server of 'operator raft list-peers' is permanently gone, remove it with 'operator raft remove-peer'",
             ),
             Subject::ClusterId
             | Subject::ExpiredTokens
@@ -124,7 +124,7 @@ impl fmt::Display for Subject {
             Subject::ConfigEntry { kind, name } => {
                 write!(f, "configuration entry {kind:?} / {name:?}")
             }
-            Subject::CertificateAuthority => f.write_str("the certificate authority"),
+            Subject::CertificateAuthority => f.write_str("the CA"),
             Subject::JointConfiguration => f.write_str("the joint Raft configuration"),
             Subject::Server { name, .. } => write!(f, "Raft peer {name}"),
             Subject::Member(name) => write!(f, "member {name}"),

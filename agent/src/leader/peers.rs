@@ -124,7 +124,7 @@ impl fmt::Display for RemovalReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             RemovalReason::Left => "it left",
-            RemovalReason::Replaced => "the node is back with an empty raft folder",
+            RemovalReason::Replaced => "the node rejoined with an empty raft directory",
             RemovalReason::Client => "the node runs as a client now",
             RemovalReason::Failed => {
                 "it failed, and the cluster tolerates more failures without it"

@@ -197,7 +197,9 @@ async fn sync_full(local: &Local, servers: &dyn Servers) -> Result<(), Failure> 
     let services = answer(servers.read(services, options.clone()).await?);
     let checks = answer(servers.read(Query::NodeChecks { node }, options).await?);
     let (Answer::NodeServices(found), Answer::Checks(checks)) = (services, checks) else {
-        return Err(Failure::Refused("unexpected answer of a server".to_owned()));
+        return Err(Failure::Refused(
+            "unexpected response from a server".to_owned(),
+        ));
     };
     let node = found.as_ref().map(|found| &*found.node);
     let services = found.as_ref().map_or(&[][..], |found| &found.services);

@@ -74,7 +74,7 @@ impl Persistence {
         let raw = |document: Document| match document.version {
             VERSION => Ok(RawDefinition::persisted(document.definition)),
             other => Err(format!(
-                "written in version {other}, understood up to {VERSION}"
+                "format version {other}, but this binary supports up to {VERSION}"
             )),
         };
         Ok(PersistedState {

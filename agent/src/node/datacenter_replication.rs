@@ -83,7 +83,7 @@ impl Replicated {
         match self.copied_data() {
             None => tracing::warn!(
                 target: "connect",
-                "the certificate authority cannot follow datacenter {datacenter}, will retry, and stays as it is until then: {error}"
+                "the CA cannot follow datacenter {datacenter}, will retry, and stays as it is until then: {error}"
             ),
             Some(what) => tracing::warn!(
                 target: "consul",
@@ -96,7 +96,7 @@ impl Replicated {
         match self.copied_data() {
             None => tracing::info!(
                 target: "connect",
-                "the certificate authority follows datacenter {datacenter} again"
+                "the CA follows datacenter {datacenter} again"
             ),
             Some(what) => tracing::info!(target: "consul", "replication of {what} resumed"),
         }

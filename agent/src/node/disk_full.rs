@@ -51,7 +51,7 @@ impl Node {
                     let (shortage, why) = Shortage::parse_reason(&why);
                     tracing::error!(
                         target: "raft",
-                        "{shortage}: this server takes no writes and does not lead until that is over: {why}; {}",
+                        "{shortage}: this server accepts no writes and cannot be the leader until this is resolved: {why}; {}",
                         shortage.remedy()
                     );
                     let filled = room.wait_for(|room| room.lacking().is_none());
@@ -59,7 +59,7 @@ impl Node {
                         found = filled => {
                             if found.is_ok() {
                                 match shortage {
-                                    Shortage::DiskSpace => tracing::info!(target: "raft", "there is room on the disk again"),
+                                    Shortage::DiskSpace => tracing::info!(target: "raft", "disk space is available again"),
                                     _ => tracing::info!(target: "raft", "no longer {shortage}"),
                                 }
                             }

@@ -57,14 +57,14 @@ impl DroppedConnections {
         if error.is_other_version() {
             self.version.fetch_add(1, Ordering::Relaxed);
             if self.reported.is_new(from.ip(), &error.to_string()) {
-                tracing::error!(target: "rpc", "dropped a connection of {from}: {error}");
+                tracing::error!(target: "rpc", "dropped a connection from {from}: {error}");
             }
         } else if matches!(
             error,
             transport::Error::Protocol(_) | transport::Error::Timeout(_)
         ) {
             self.garbage.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(target: "rpc", "dropped a connection of {from}: {error}");
+            tracing::debug!(target: "rpc", "dropped a connection from {from}: {error}");
         }
     }
 
@@ -76,7 +76,7 @@ impl DroppedConnections {
             ServerPort::CONNECTIONS_MAX
         );
         if self.reported.is_new(from.ip(), &why) {
-            tracing::warn!(target: "rpc", "dropped a connection of {from}: {why}");
+            tracing::warn!(target: "rpc", "dropped a connection from {from}: {why}");
         }
     }
 
@@ -159,7 +159,7 @@ fn encode_read(response: Response) -> Bytes {
         return bytes;
     }
     let why = format!(
-        "the result has {} MiB, and at most {} MiB can be sent between agents: ask a server directly, or for less",
+        "the result has {} MiB, and at most {} MiB can be sent between agents: query a server directly, or request less data",
         bytes.len().div_ceil(1 << 20),
         MAX_FRAME >> 20
     );

@@ -128,7 +128,7 @@ impl Server {
                 identity_of(&claims, jwt)
             }
             AuthMethodConfig::Oidc(_) => Err(
-                "its type is \"oidc\", with which people log in in a browser: in the web interface, or with login -type=oidc"
+                "its type is \"oidc\", which requires a browser login: use the web interface, or login -type=oidc"
                     .to_owned(),
             ),
         }
@@ -147,7 +147,7 @@ impl Server {
         let store = self.shared.load();
         if method_index(&store, &method.name) != Some(method.modify_index) {
             return Err(Error::Denied(format!(
-                "Permission denied: auth method {:?} was changed meanwhile, log in again",
+                "Permission denied: auth method {:?} changed during the login, log in again",
                 method.name
             )));
         }
@@ -163,7 +163,7 @@ impl Server {
             token.name = token_name(method, identity);
         }
         if !token.local && config.copies_tokens() {
-            let why = "TokenLocality is global, and such tokens are the primary datacenter's";
+            let why = "TokenLocality is global, and global tokens can only be created in the primary datacenter";
             return Err(refused(method, why));
         }
         let step = AclCommand::set_token(Box::new(token.clone()), 0);
@@ -297,8 +297,8 @@ fn refused(method: &AclMethod, why: &str) -> Error {
     let why: String = why.chars().take(REASON_CHARS_MAX).collect();
     tracing::info!(target: "acl", "login refused: auth_method={name} error={why}");
     let does = match method.kind.as_str() {
-        "oidc" => "refuses the login",
-        _ => "does not take the bearer token",
+        "oidc" => "rejected the login",
+        _ => "rejected the bearer token",
     };
     Error::Denied(format!(
         "Permission denied: auth method {name:?} {does}: {why}"

@@ -58,7 +58,7 @@ impl Incompatible<'_> {
             false => "this agent",
         };
         format!(
-            "{name} speaks version {theirs} of the server protocol, and this agent version {own}: they cannot work together before {outdated} is upgraded"
+            "{name} speaks version {theirs} of the server protocol, and this agent version {own}: they cannot work together until {outdated} is upgraded"
         )
     }
 }
@@ -118,8 +118,8 @@ mod tests {
         assert_eq!(
             sentences(own, false),
             [
-                "old speaks version 2 of the server protocol, and this agent version 3: they cannot work together before old is upgraded",
-                "new speaks version 4 of the server protocol, and this agent version 3: they cannot work together before this agent is upgraded",
+                "old speaks version 2 of the server protocol, and this agent version 3: they cannot work together until old is upgraded",
+                "new speaks version 4 of the server protocol, and this agent version 3: they cannot work together until this agent is upgraded",
             ]
         );
         assert_eq!(sentences(own, true).len(), 3);

@@ -35,7 +35,7 @@ pub enum Error {
     #[error("{}", no_room(.0))]
     NoRoom(String),
     /// This node or the leader has reached its limit of concurrent requests. Nothing was done.
-    #[error("too many requests are under way, try again later")]
+    #[error("too many concurrent requests, try again later")]
     Busy,
     /// No server of that datacenter is known.
     #[error("No path to datacenter")]

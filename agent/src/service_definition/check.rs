@@ -422,7 +422,7 @@ fn contradiction(fields: &Fields, is_run: bool, alias: bool) -> Option<&'static 
             && fields.args.is_empty()
             && fields.scriptargs.is_empty() =>
         {
-            "Args must be set for Docker checks: the program to run in the container"
+            "Args must be set for Docker checks: the command to run in the container"
         }
         _ if !interval.is_zero() && !ttl.is_zero() => "Interval and TTL cannot both be specified",
         (true, true) => "Interval cannot be set for Alias checks",

@@ -55,7 +55,7 @@ pub(crate) fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>
         None if !valid.is_empty() => Err("one of the Ports must be marked as Default".to_owned()),
         // Answers have both fields, and may be registered again.
         Some(port) if single != 0 && single != port => Err(format!(
-            "Port {single} and Ports exclude each other: remove Port, or make it the default of Ports, {port}"
+            "Port {single} and Ports are mutually exclusive: remove Port, or make it the default of Ports, {port}"
         )),
         _ => Ok(valid),
     }
@@ -139,7 +139,7 @@ mod tests {
         assert!(check(8080, &ports).is_ok());
         let refusal = check(80, &ports).expect_err("they contradict each other");
         assert!(
-            refusal.starts_with("Port 80 and Ports exclude each other"),
+            refusal.starts_with("Port 80 and Ports are mutually exclusive"),
             "{refusal}"
         );
     }

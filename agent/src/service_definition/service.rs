@@ -82,7 +82,9 @@ pub(super) fn read(value: &Value) -> Result<ServiceDefinition, Error> {
     let ports = read_ports(fields.port, &fields.ports).map_err(Error::Service)?;
     let has_port = fields.port != 0 || !ports.is_empty();
     if !fields.socketpath.is_empty() && (!fields.address.is_empty() || has_port) {
-        return refuse("Invalid service: a socket path excludes an address and a port");
+        return refuse(
+            "Invalid service: a socket path cannot be combined with an address or a port",
+        );
     }
     validate_meta(&fields.meta)?;
     let weights = fields.weights.unwrap_or_default();

@@ -162,7 +162,7 @@ fn normalize_value(value: Value, shape: Shape, unknown: UnknownKeys) -> Result<V
         Time => match value.as_f64() {
             // Go's clients write nanoseconds, other people seconds. No check means less than a millisecond.
             Some(number) if number > 0.0 && number < 1e6 => Err(format!(
-                "{value} has no unit, and would be nanoseconds: write \"{value}s\" for seconds"
+                "{value} has no unit, and would be read as nanoseconds: write \"{value}s\" for seconds"
             )),
             _ => Ok(value),
         },

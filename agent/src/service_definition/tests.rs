@@ -85,7 +85,7 @@ fn zero_values_of_client_libraries_mean_nothing() {
 
 #[test]
 fn numbers_that_may_mean_seconds_are_refused() {
-    let why = "10 has no unit, and would be nanoseconds: write \"10s\" for seconds";
+    let why = "10 has no unit, and would be read as nanoseconds: write \"10s\" for seconds";
     let web = json!({"name": "web", "check": {"http": "http://x/", "interval": 10}});
     let in_file = RawDefinition::service_in_file(web.clone()).expect_err("ambiguous");
     assert_eq!(in_file, format!("check: interval: {why}"));
@@ -107,7 +107,7 @@ fn numbers_that_may_mean_seconds_are_refused() {
 #[test]
 fn names_that_cannot_be_looked_up_are_refused() {
     for name in ["a\nb", "a\tb", "a\u{2028}b"] {
-        let why = format!("{name:?} contains a line end, a tab");
+        let why = format!("{name:?} contains a newline, a tab");
         let ttl = json!({"TTL": "1m"});
         for definition in [
             json!({"Name": name}),
@@ -291,7 +291,7 @@ fn every_kind_of_check_is_parsed() {
     assert_eq!(
         check(without),
         Err(Error::Check(
-            "Args must be set for Docker checks: the program to run in the container".into()
+            "Args must be set for Docker checks: the command to run in the container".into()
         ))
     );
     let alias = check(json!({"Name": "c", "AliasNode": "n", "AliasService": "s"})).expect("valid");

@@ -27,7 +27,7 @@ pub(super) fn calculate(address: Prefix, operation: &str, operand: &str) -> Resu
             }
             _ => {
                 return Err(format!(
-                    "math \"mask\" needs the length of a prefix, not {operand:?}"
+                    "math \"mask\" needs a prefix length, not {operand:?}"
                 ));
             }
         },

@@ -166,7 +166,7 @@ fn field(value: &Value, name: &str) -> Result<Value, String> {
         (Value::Address(of), "Name") => Ok(Value::Text(of.interface.clone())),
         (Value::Address(of), "SockAddr") => Ok(Value::Text(of.address.to_string())),
         _ => Err(format!(
-            "there is no field {name:?} here: elements of range have Name and SockAddr"
+            "unknown field {name:?}: elements of range have Name and SockAddr"
         )),
     }
 }

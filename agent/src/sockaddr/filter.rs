@@ -65,16 +65,15 @@ impl Filter {
             }
             "rfc" | "rfcs" => {
                 let known = parts.map(|rfc| {
-                    blocks(rfc).ok_or_else(|| format!("RFC {rfc:?} is unknown here: use a network"))
+                    blocks(rfc)
+                        .ok_or_else(|| format!("RFC {rfc:?} is not supported: use a network"))
                 });
                 Filter::Blocks(known.collect::<Result<_, _>>()?)
             }
             "size" => match wanted.parse::<u8>() {
                 Ok(length @ 0..=128) => Filter::Size(length),
                 _ => {
-                    return Err(format!(
-                        "{wanted:?} is not the length of a prefix, 0 to 128"
-                    ));
+                    return Err(format!("{wanted:?} is not a prefix length, 0 to 128"));
                 }
             },
             "type" => Filter::Kinds(parts.map(kind).collect::<Result<_, _>>()?),
@@ -128,7 +127,7 @@ fn flag(name: &str) -> Result<(u32, Condition), String> {
         },
         // Interfaces have no such address of their own.
         "interface-local multicast" | "link-local multicast" => |_| false,
-        _ => return Err(format!("there is no flag {name:?}")),
+        _ => return Err(format!("unknown flag {name:?}")),
     };
     Ok((flag, condition))
 }
@@ -143,7 +142,7 @@ fn kind(name: &str) -> Result<fn(&IpAddr) -> bool, String> {
         "ipv4" => |ip| ip.is_ipv4(),
         "ipv6" => |ip| ip.is_ipv6(),
         "unix" => |_| false,
-        _ => return Err(format!("there is no type {name:?}: use ip, ipv4 or ipv6")),
+        _ => return Err(format!("unknown type {name:?}: use ip, ipv4 or ipv6")),
     };
     Ok(is_kind)
 }

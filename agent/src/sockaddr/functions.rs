@@ -113,7 +113,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
         "len" => match arguments.next()? {
             Value::Addresses(found) => Value::Number(found.len() as i64),
             Value::Text(text) => Value::Number(text.len() as i64),
-            _ => return Err("len takes a list or a text".to_owned()),
+            _ => return Err("len takes a list or a string".to_owned()),
         },
         "eq" | "ne" => {
             let (first, second) = (arguments.next()?, arguments.next()?);
@@ -163,7 +163,7 @@ impl<'a> Arguments<'a> {
     fn text(&mut self) -> Result<String, String> {
         match self.next()? {
             Value::Text(text) => Ok(text),
-            _ => Err(format!("{} takes a text in quotes here", self.function)),
+            _ => Err(format!("{} takes a quoted string here", self.function)),
         }
     }
 
@@ -174,7 +174,7 @@ impl<'a> Arguments<'a> {
             Value::Text(text) => text.parse().ok(),
             _ => None,
         };
-        number.ok_or_else(|| format!("{} takes a whole number here", self.function))
+        number.ok_or_else(|| format!("{} takes an integer here", self.function))
     }
 
     fn addresses(&mut self) -> Result<Addresses, String> {

@@ -249,13 +249,13 @@ impl<'a> Lexer<'a> {
         self.word();
         let text = &self.text[at..self.at];
         let number = text.parse().map(Operand::Number);
-        number.map_err(|_| Mistake::new(at, format!("{text:?} is not a whole number")))
+        number.map_err(|_| Mistake::new(at, format!("{text:?} is not an integer")))
     }
 
     fn raw(&mut self) -> Result<String, Mistake> {
         let text = &self.rest()[1..];
         let end = text.find('`');
-        let end = end.ok_or_else(|| Mistake::new(self.at, "this text has no closing `"))?;
+        let end = end.ok_or_else(|| Mistake::new(self.at, "this string has no closing `"))?;
         self.at += end + 2;
         Ok(text[..end].to_owned())
     }
@@ -282,7 +282,7 @@ impl<'a> Lexer<'a> {
                 c => text.push(c),
             }
         }
-        Err(Mistake::new(start, "this text has no closing quote"))
+        Err(Mistake::new(start, "this string has no closing quote"))
     }
 }
 
@@ -340,7 +340,7 @@ impl Parser {
             ("else", _) if keyword(&stop[1..]) == "if" => {
                 vec![self.block(BlockKind::If, stop_at, &stop[2..], depth + 1)?]
             }
-            _ => return Err(Mistake::new(stop_at, "end and else stand alone")),
+            _ => return Err(Mistake::new(stop_at, "end and else take no arguments")),
         };
         Ok(Node::Block {
             kind,
@@ -365,7 +365,7 @@ fn pipeline(at: usize, tokens: &[Placed]) -> Result<Pipeline, Mistake> {
     let pipeline = cursor.pipeline(0)?;
     match cursor.tokens.first() {
         None => Ok(pipeline),
-        Some((at, _)) => Err(Mistake::new(*at, "this does not belong here")),
+        Some((at, _)) => Err(Mistake::new(*at, "unexpected token")),
     }
 }
 

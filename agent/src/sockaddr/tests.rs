@@ -227,10 +227,7 @@ fn mistakes_are_reported_with_their_column_and_a_remedy() {
             "{{ (GetPrivateIP }}",
             "column 4: this parenthesis is not closed",
         ),
-        (
-            "{{ GetPrivateIP ) }}",
-            "column 17: this does not belong here",
-        ),
+        ("{{ GetPrivateIP ) }}", "column 17: unexpected token"),
         ("{{ if true }}x", "column 1: this block has no {{ end }}"),
         (
             "x{{ end }}",
@@ -238,8 +235,8 @@ fn mistakes_are_reported_with_their_column_and_a_remedy() {
         ),
         ("{{ }}", "column 1: there is nothing between {{ and }}"),
         ("{{ $x }}", "column 4: this variable is not set"),
-        ("{{ \"a }}", "column 4: this text has no closing quote"),
-        ("{{ 5x }}", "column 4: \"5x\" is not a whole number"),
+        ("{{ \"a }}", "column 4: this string has no closing quote"),
+        ("{{ 5x }}", "column 4: \"5x\" is not an integer"),
         ("{{ # }}", "column 4: unexpected character '#'"),
     ] {
         let error = expand(template, &network())

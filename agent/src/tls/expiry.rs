@@ -110,7 +110,7 @@ impl ExpiryWarnings {
         self.last.insert(file.path.clone(), warning);
         let (path, date) = (file.path.display(), date(validity.ends));
         let what = match is_expired {
-            true => format!("expired at {date}, and other agents refuse it"),
+            true => format!("expired at {date}, and other agents reject it"),
             false => format!("expires at {date}"),
         };
         Some(format!(

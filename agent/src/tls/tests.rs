@@ -255,12 +255,12 @@ async fn new_files_apply_to_new_connections_and_invalid_ones_are_rejected() {
         (
             "next.pem",
             "",
-            "does not hold certificates in PEM form: there is none",
+            "does not contain certificates in PEM format: there is none",
         ),
         (
             "next-key.pem",
             "x",
-            "does not hold a private key in PEM form",
+            "does not contain a private key in PEM format",
         ),
         ("next-key.pem", &files.own.key, "cannot use the certificate"),
     ] {
@@ -290,7 +290,7 @@ fn unusable_files_are_reported_by_name() {
     let unsafe_suite = error(&files.config("ca", "server", suites));
     assert!(
         unsafe_suite.starts_with(
-            "tls_cipher_suites: \"TLS_RSA_WITH_AES_128_CBC_SHA\" is not spoken here; known are TLS_ECDHE_"
+            "tls_cipher_suites: \"TLS_RSA_WITH_AES_128_CBC_SHA\" is not supported; use TLS_ECDHE_"
         ),
         "{unsafe_suite}"
     );
@@ -300,7 +300,7 @@ fn unusable_files_are_reported_by_name() {
          tls_cipher_suites = \"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256\" }} }}"
     ));
     // The folder also contains keys, which are not CA certificates.
-    assert!(error(&good).contains("does not hold certificates"));
+    assert!(error(&good).contains("does not contain certificates"));
     for entry in fs::read_dir(files.folder.path()).unwrap() {
         let path: PathBuf = entry.unwrap().path();
         if Path::new(&path).to_string_lossy().ends_with("-key.pem") {

@@ -113,7 +113,7 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
     let name = match take(&mut fields, "name") {
         None | Some(Value::Null) => String::new(),
         Some(Value::String(name)) => name,
-        Some(_) => return malformed("'Name' expected a text".to_owned()),
+        Some(_) => return malformed("'Name' expected a string".to_owned()),
     };
     agent_types::name::check("config entry name", &name).map_err(Error::Invalid)?;
     let mut wrong = Vec::new();

@@ -60,13 +60,13 @@ impl About {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A snapshot of Consul.
-    #[error("this is a snapshot of Consul: convert it with 'agent snapshot restore'")]
+    #[error("this is a Consul snapshot: convert it with 'agent snapshot restore'")]
     OfConsul,
     /// Not a snapshot.
-    #[error("this is not a snapshot: it does not start with the header of one")]
+    #[error("this is not a snapshot: it has no snapshot header")]
     Foreign,
     /// Truncated or damaged.
-    #[error("the snapshot is cut or damaged: {0}")]
+    #[error("the snapshot is truncated or corrupt: {0}")]
     Damaged(&'static str),
     /// An unsupported format version.
     #[error("the snapshot has format version {found}, and this agent reads version {VERSION}")]
@@ -125,11 +125,11 @@ pub fn read(bytes: &Bytes) -> Result<(About, Bytes), Error> {
         });
     }
     if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
-        return Err(Error::Damaged("it does not have its checksum"));
+        return Err(Error::Damaged("checksum mismatch"));
     }
     let state = bytes.slice(MAGIC.len() + 4 + len..body.len());
     if state.len() as u64 != about.size {
-        return Err(Error::Damaged("it does not have its length"));
+        return Err(Error::Damaged("length mismatch"));
     }
     Ok((about, state))
 }

@@ -28,7 +28,7 @@ pub fn check(what: &str, name: &str) -> Result<(), String> {
     match is_printable(name) {
         true => Ok(()),
         false => Err(format!(
-            "Invalid {what} {name:?}: remove line ends, tabs and other characters that are not printable"
+            "Invalid {what} {name:?}: remove newlines, tabs and other characters that are not printable"
         )),
     }
 }
@@ -50,7 +50,7 @@ mod tests {
         assert_eq!(
             check("node name", "n1\n"),
             Err(
-                "Invalid node name \"n1\\n\": remove line ends, tabs and other characters that are not printable"
+                "Invalid node name \"n1\\n\": remove newlines, tabs and other characters that are not printable"
                     .to_owned()
             )
         );

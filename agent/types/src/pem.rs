@@ -16,7 +16,7 @@ pub fn check_authorities(pem: &str) -> Result<(), String> {
         Err(error) => Err(format!("a certificate is invalid: {error}")),
     };
     let checked = certificates(pem).and_then(|roots| roots.iter().try_for_each(check));
-    checked.map_err(|why| format!("the authorities cannot be used: {why}"))
+    checked.map_err(|why| format!("invalid CA certificates: {why}"))
 }
 
 /// Parses the certificates in a PEM text, at least one.
@@ -39,7 +39,7 @@ pub fn all(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let pem = normalize(pem);
     CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
-        .map_err(|error| format!("it is not in PEM form: {}", reason(&error, &pem)))
+        .map_err(|error| format!("it is not in PEM format: {}", reason(&error, &pem)))
 }
 
 /// Why a normalized PEM text cannot be used. The library's own message contains bytes of the text, which may be a key.

@@ -369,7 +369,7 @@ fn a_damaged_secret_names_the_key_without_its_value() {
         .unwrap_err()
         .to_string();
     assert!(
-        why.contains("server.crt and server.key do not belong together"),
+        why.contains("server.crt and server.key do not match"),
         "{why}"
     );
     assert!(ClusterSecrets::read(&BTreeMap::new(), &data).is_err());

@@ -75,7 +75,7 @@ fn a_restored_snapshot_is_on_every_server() {
 
     std::fs::write(file, b"\x1f\x8b\x08\x00").expect("a writable file");
     let output = cluster["A"].cli(&["snapshot", "restore", file]).failure();
-    let damaged = "the snapshot of Consul is cut or damaged";
+    let damaged = "the Consul snapshot is truncated or corrupt";
     assert!(output.contains(damaged), "{output}");
 }
 

@@ -233,7 +233,7 @@ fn clients_of_both_families_reach_one_wildcard_address() {
             let mut stream = TcpStream::connect((ip, 8300)).expect("accepted");
             stream.write_all(b"garbage").expect("received");
             let from = stream.local_addr().expect("connected");
-            agent.wait_for_line(&format!("dropped a connection of {from}: "));
+            agent.wait_for_line(&format!("dropped a connection from {from}: "));
         }
     }
 }

@@ -108,7 +108,7 @@ fn directories_in_use_or_of_two_clusters_are_refused_and_stay_as_they_are() {
     assert!(said.contains("/B\" is in use by another agent"), "{said}");
     cluster["B"].kill();
     for (names, expected) in [
-        (["A", "B"], "give the directories of one cluster"),
+        (["A", "B"], "must belong to the same cluster"),
         (["A", "A"], "is given twice"),
         (["A", "C"], "is not the data directory of an agent"),
     ] {

@@ -82,7 +82,7 @@ fn copies_of_a_frozen_cluster_wait_and_are_refused() {
     }
     start_together(&mut cluster, &COPIES);
     for copy in COPIES {
-        cluster[copy].wait_for_line("accepts connections and does not answer");
+        cluster[copy].wait_for_line("accepts connections and does not respond");
     }
     for (name, copy) in SERVERS.into_iter().zip(COPIES) {
         cluster[name].signal(Signal::CONT);

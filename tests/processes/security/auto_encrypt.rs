@@ -12,7 +12,7 @@ use tests::{Agent, Cluster, Output, SERVERS, eventually, run};
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// Log line of a client that has received its certificate.
-const HAS_CERTIFICATE: &str = "this agent has its certificate";
+const HAS_CERTIFICATE: &str = "received the agent's certificate";
 
 /// Settings for servers that use TLS only.
 const STRICT: &str = "verify_incoming = true verify_outgoing = true";
@@ -298,7 +298,7 @@ fn clients_report_that_servers_do_not_issue_certificates() {
     let mut cluster = one_server("", "");
     let file = configure(&cluster, "D", "ca.pem", "", REQUEST_TLS);
     start_client(&mut cluster, "D", &file);
-    let wanted = "auto_encrypt.allow_tls is off on this server: set it on all servers";
+    let wanted = "auto_encrypt.allow_tls is disabled on this server: set it on all servers";
     wait_for_reason(&cluster["D"], wanted);
     cluster["D"].wait_for_line(wanted);
     assert_no_access(&cluster["D"]);

@@ -144,7 +144,7 @@ fn agents_with_another_key_or_none_cannot_join_and_both_sides_log_why() {
     cluster["A"].cli(&["join", &e]).failure();
     let f = cluster.address("F");
     cluster["A"].cli(&["join", &f]).failure();
-    cluster["F"].wait_for_line("it is encrypted, and this node has no key");
+    cluster["F"].wait_for_line("it is encrypted, and this node has no gossip key");
     wait_for_all(&cluster);
     let info = cluster["A"].cli(&["info"]).success();
     assert!(info.contains("encrypted = true"), "{info}");

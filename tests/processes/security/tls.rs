@@ -222,6 +222,9 @@ fn authorities_and_certificates_are_rotated_under_load_without_a_failed_request(
     // A reload with an incomplete file changes nothing.
     fs::write(cluster.path("D.pem"), "").expect("room");
     let refused = cluster["D"].cli(&["reload"]).failure();
-    assert!(refused.contains("does not hold certificates"), "{refused}");
+    assert!(
+        refused.contains("does not contain certificates"),
+        "{refused}"
+    );
     cluster["D"].cli(&["kv", "get", "load/0"]).success();
 }

@@ -96,7 +96,7 @@ fn a_leader_with_a_full_disk_hands_over_and_recovers_when_there_is_room() {
     cluster["A"].put("/v1/kv/through-a", "is written");
 
     disk.free_space();
-    cluster["A"].wait_for_line("there is room on the disk again");
+    cluster["A"].wait_for_line("disk space is available again");
     load.wait_for_progress(100);
     let written = load.stop();
     wait_until_ready(&cluster["A"]);
@@ -170,7 +170,7 @@ fn the_only_server_refuses_writes_and_answers_reads_until_there_is_room() {
         assert_eq!(cluster["A"].value("0", mode).as_deref(), Some(&*value));
     }
     disk.resize(80);
-    cluster["A"].wait_for_line("there is room on the disk again");
+    cluster["A"].wait_for_line("disk space is available again");
     cluster["A"].put("/v1/kv/more", "is taken");
     // A must end before its disk is unmounted.
     cluster["A"].kill();

@@ -78,7 +78,7 @@ fn idle_connections_leave_descriptors_for_the_log_raft_and_gossip() {
     for refused in [
         "HTTP connections",
         "DNS connections",
-        "connections of other agents",
+        "connections from other agents",
     ] {
         cluster["A"].wait_for_line(&format!("refusing {refused}: the rest of the limit of 256"));
     }
@@ -166,7 +166,7 @@ fn a_server_without_inodes_says_so_and_recovers() {
     write_until_not_ready(&mut own, "no room on the disk");
 
     set_inodes(128);
-    cluster["A"].wait_for_line("there is room on the disk again");
+    cluster["A"].wait_for_line("disk space is available again");
     write_eventually(&cluster["A"], &"y".repeat(500_000));
     cluster["A"].kill();
 }

@@ -202,7 +202,7 @@ fn storage_errors_are_reported_and_nothing_is_deleted() {
     let output = fixture
         .snapshot(&["restore", "s3://keep/nightly/bad.snap"])
         .failure();
-    assert!(output.contains("cut or damaged"), "{output}");
+    assert!(output.contains("truncated or corrupt"), "{output}");
 
     fixture.secret = "wrong".into();
     let output = fixture
@@ -293,7 +293,10 @@ fn a_snapshot_is_saved_to_a_new_folder_before_the_old_one_is_deleted() {
     let same = fixture
         .snapshot(&["save", &delete, &file("one.snap")])
         .failure();
-    assert!(same.contains("which is where the new one goes"), "{same}");
+    assert!(
+        same.contains("which is the destination of the new snapshot"),
+        "{same}"
+    );
     fixture
         .snapshot(&["save", &delete, &file("two.snap")])
         .success();

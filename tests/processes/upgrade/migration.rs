@@ -102,7 +102,7 @@ fn everything_is_copied_once() {
     assert!(
         differences
             .stdout
-            .contains("keys: missing on the new side: large")
+            .contains("keys: missing in the new cluster: large")
     );
 
     let report = cluster.path("report.json");
@@ -125,7 +125,10 @@ fn everything_is_copied_once() {
     assert_eq!(new.json("/v1/config/service-intentions")[0]["Name"], "web");
 
     let same = migrate(&cluster, &["-verify"]).success();
-    assert!(same.contains("keys: only on the new side: own\n"), "{same}");
+    assert!(
+        same.contains("keys: only in the new cluster: own\n"),
+        "{same}"
+    );
     let index = new.get("/v1/kv/?keys").index();
     let second = migrate(&cluster, &["-format=json"]).success();
     let second: Value = serde_json::from_str(&second).expect("JSON");

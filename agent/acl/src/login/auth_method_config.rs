@@ -136,7 +136,7 @@ impl HttpsEndpoint {
         match !self.is_plain() || is_loopback || allows_insecure {
             true => Ok(()),
             false => Err(format!(
-                "{:?} must be an https URL, because whoever can answer in its place can log in; or set acl.enable_insecure_jwks = true on the servers",
+                "{:?} must be an https URL, because an attacker who spoofs it could log in; to allow http, set acl.enable_insecure_jwks = true on the servers",
                 self.url
             )),
         }
@@ -148,15 +148,16 @@ impl HttpsEndpoint {
     }
 
     fn with_schemes(url: &str, authorities: &str, schemes: &[&str]) -> Result<Self, String> {
-        let parsed = Url::parse(url).map_err(|error| format!("{url:?} is no URL: {error}"))?;
+        let parsed =
+            Url::parse(url).map_err(|error| format!("{url:?} is not a valid URL: {error}"))?;
         if !schemes.contains(&parsed.scheme()) {
             return Err(format!(
-                "{url:?} must be an https URL: without TLS, whoever is between could answer in its place"
+                "{url:?} must be an https URL: without TLS, an attacker could spoof the response"
             ));
         }
         if !parsed.username().is_empty() || parsed.password().is_some() {
             return Err(format!(
-                "{url:?} must not hold a user's name: it is not sent"
+                "{url:?} must not contain credentials: they are not sent"
             ));
         }
         let host = parsed.host_str().unwrap_or_default();
@@ -219,7 +220,7 @@ impl AuthMethodConfig {
             "oidc" => Self::Oidc(Box::new(oidc::read(&mut given)?)),
             other => {
                 return Err(format!(
-                    "Type should be one of: [jwt kubernetes oidc]; this version has no {other:?}"
+                    "Type should be one of: [jwt kubernetes oidc]; {other:?} is not supported"
                 ));
             }
         };
@@ -294,11 +295,8 @@ fn source(given: &mut ConfigReader) -> Result<Source, String> {
         given.text("OIDCDiscoveryURL")?,
         given.text("OIDCDiscoveryCACert")?,
     );
-    let needless = |name: &str, of: &str| {
-        Err(format!(
-            "Config.{name} is only for {of}, which is not given"
-        ))
-    };
+    let needless =
+        |name: &str, of: &str| Err(format!("Config.{name} requires {of}, which is not set"));
     if set.0.is_empty() && !set.1.is_empty() {
         return needless("JWKSCACert", "JWKSURL");
     }
@@ -313,7 +311,7 @@ fn source(given: &mut ConfigReader) -> Result<Source, String> {
         ([_, ..], "", "") => {
             if keys.len() > KEYS_MAX {
                 return Err(format!(
-                    "Config.JWTValidationPubKeys has {} keys, and may have {KEYS_MAX}",
+                    "Config.JWTValidationPubKeys has {} keys; the maximum is {KEYS_MAX}",
                     keys.len()
                 ));
             }
@@ -348,7 +346,7 @@ fn algorithms(names: Vec<String>, source: &Source) -> Result<Vec<Algorithm>, Str
     let read = |name: String| {
         let known = Algorithm::NAMES.join(", ");
         Algorithm::named(&name)
-            .ok_or_else(|| format!("Config.JWTSupportedAlgs: {name:?} is none of {known}"))
+            .ok_or_else(|| format!("Config.JWTSupportedAlgs: {name:?} is not one of {known}"))
     };
     names.into_iter().map(read).collect()
 }
@@ -369,7 +367,10 @@ fn kubernetes(given: &mut ConfigReader) -> Result<Kubernetes, String> {
     let authorities = given.needed("CACert")?;
     let token = given.needed("ServiceAccountJWT")?;
     if token.split('.').count() != 3 || token.contains(char::is_whitespace) {
-        return Err("Config.ServiceAccountJWT is no JWT: three parts with dots between".to_owned());
+        return Err(
+            "Config.ServiceAccountJWT is not a JWT: expected three parts separated by dots"
+                .to_owned(),
+        );
     }
     let url = match host.contains("://") {
         true => host,
@@ -402,7 +403,7 @@ impl ConfigReader {
         match self.take(name) {
             None => Ok(String::new()),
             Some(Value::String(text)) => Ok(text),
-            Some(_) => Err(format!("Config.{name} must be a text")),
+            Some(_) => Err(format!("Config.{name} must be a string")),
         }
     }
 
@@ -437,7 +438,7 @@ impl ConfigReader {
     }
 
     pub(super) fn texts(&mut self, name: &str) -> Result<Vec<String>, String> {
-        let wrong = || format!("Config.{name} must be a list of texts");
+        let wrong = || format!("Config.{name} must be a list of strings");
         match self.take(name) {
             None => Ok(Vec::new()),
             Some(Value::String(one)) => Ok(Vec::from_iter((!one.is_empty()).then_some(one))),
@@ -451,12 +452,12 @@ impl ConfigReader {
             return Ok(BTreeMap::new());
         };
         let names: BTreeMap<String, String> = serde_json::from_value(value)
-            .map_err(|_| format!("Config.{name} must map claims to texts"))?;
+            .map_err(|_| format!("Config.{name} must map claims to strings"))?;
         let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
         for (claim, field) in &names {
             if field.is_empty() || !field.chars().all(good) {
                 return Err(format!(
-                    "Config.{name} maps claim {claim:?} to {field:?}: letters, digits, '_' and '-' make a name"
+                    "Config.{name} maps claim {claim:?} to {field:?}: names may only contain letters, digits, '_' and '-'"
                 ));
             }
             if names.values().filter(|other| *other == field).count() > 1 {
@@ -484,7 +485,7 @@ impl ConfigReader {
                 }
                 _ => {
                     return Err(format!(
-                        "Config.{name}: {number} would be nanoseconds; write it with its unit, like \"30s\""
+                        "Config.{name}: {number} has no unit and would be read as nanoseconds; add a unit, as in \"30s\""
                     ));
                 }
             },
@@ -500,7 +501,7 @@ impl ConfigReader {
     fn end(self, kind: &str) -> Result<(), String> {
         match self.0.iter().find(|(_, value)| !is_empty(value)) {
             Some((unknown, _)) => Err(format!(
-                "Config.{unknown} is no setting of an auth method of type {kind:?}"
+                "Config.{unknown} is not a valid setting for an auth method of type {kind:?}"
             )),
             None => Ok(()),
         }

@@ -53,7 +53,7 @@ fn selects(rule: &AclBindingRule, identity: &Identity) -> Result<bool, String> {
         return Ok(true);
     }
     let filter = Filter::new(&rule.selector, &CLAIMS);
-    let filter = filter.map_err(|error| format!("its selector cannot be read: {error}"))?;
+    let filter = filter.map_err(|error| format!("its selector cannot be parsed: {error}"))?;
     Ok(filter.keeps(&identity.fields))
 }
 
@@ -71,7 +71,7 @@ fn add(
     }
     let named = |name: String| match is_name(&name) {
         true => Ok(name),
-        false => Err(format!("{name:?} is no name of a {}", rule.bind_type)),
+        false => Err(format!("{name:?} is not a valid {} name", rule.bind_type)),
     };
     let grants = &mut bound.grants;
     match rule.bind_type.as_str() {
@@ -163,7 +163,7 @@ fn check_variables(
             .find(|name| !known.iter().any(|one| one == name));
         if let Some(name) = unknown {
             return Err(format!(
-                "{text:?} names {name}, which identities of auth method {:?} do not have; they have: {}",
+                "{text:?} refers to {name}, which identities of auth method {:?} do not have; available: {}",
                 method.name,
                 known.join(", ")
             ));

@@ -22,13 +22,13 @@ pub struct SigningKey(Arc<RsaKeyPair>);
 impl SigningKey {
     /// Reads a private key in PEM.
     pub(super) fn read(text: &str) -> Result<Self, String> {
-        let wrong = |why: &str| format!("holds no usable RSA key: {why}");
+        let wrong = |why: &str| format!("contains no usable RSA key: {why}");
         let key = PrivateKeyDer::from_pem_slice(pem::normalize(text).as_bytes());
         let key = match key {
             Ok(PrivateKeyDer::Pkcs8(key)) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()),
             Ok(PrivateKeyDer::Pkcs1(key)) => RsaKeyPair::from_der(key.secret_pkcs1_der()),
-            Ok(_) => return Err(wrong("it is of another kind")),
-            Err(_) => return Err(wrong("there is no PRIVATE KEY in PEM form in it")),
+            Ok(_) => return Err(wrong("it is not an RSA key")),
+            Err(_) => return Err(wrong("no PEM-encoded PRIVATE KEY found")),
         };
         let key = key.map_err(|error| wrong(&error.to_string()))?;
         Ok(Self(Arc::new(key)))
@@ -99,7 +99,10 @@ mod tests {
 
     #[test]
     fn other_keys_are_refused() {
-        for (text, why) in [("x", "no PRIVATE KEY"), ("", "no PRIVATE KEY")] {
+        for (text, why) in [
+            ("x", "no PEM-encoded PRIVATE KEY"),
+            ("", "no PEM-encoded PRIVATE KEY"),
+        ] {
             let said = SigningKey::read(text).unwrap_err();
             assert!(said.contains(why), "{said}");
         }

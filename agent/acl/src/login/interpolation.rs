@@ -25,7 +25,7 @@ impl Interpolation {
             let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
             if name.is_empty() || !name.chars().all(good) {
                 return Err(format!(
-                    "{text:?} has '${{{name}}}', which is no variable: only the names of fields of the identity are"
+                    "{text:?} contains '${{{name}}}', which is not a variable: only fields of the identity can be used"
                 ));
             }
             parts.push(Part::Text(before.to_owned()));

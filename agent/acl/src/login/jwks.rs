@@ -61,21 +61,22 @@ impl Key {
 
 /// Parses a public key, or the key of a certificate, in PEM.
 pub(super) fn parse_pem(pem: &str) -> Result<Key, String> {
-    let wrong = |why: &str| format!("holds a key that cannot be used: {why}");
+    let wrong = |why: &str| format!("contains a key that cannot be used: {why}");
     let pem = pem::normalize(pem);
     let bytes = pem.as_bytes();
     let key = if let Ok(der) = SubjectPublicKeyInfoDer::from_pem_slice(bytes) {
         let info = SubjectPublicKeyInfo::from_der(&der);
-        let (_, info) = info.map_err(|_| wrong("the text is no public key"))?;
+        let (_, info) = info.map_err(|_| wrong("invalid public key"))?;
         of_info(&info)
     } else if let Ok(der) = CertificateDer::from_pem_slice(bytes) {
         let cert = X509Certificate::from_der(&der);
-        let (_, cert) = cert.map_err(|_| wrong("the text is no certificate"))?;
+        let (_, cert) = cert.map_err(|_| wrong("invalid certificate"))?;
         of_info(cert.public_key())
     } else {
-        return Err(wrong("there is no PUBLIC KEY in PEM form in it"));
+        return Err(wrong("no PEM-encoded PUBLIC KEY found"));
     };
-    let key = key.ok_or_else(|| wrong("keys are of RSA, P-256, P-384, P-521 or Ed25519"))?;
+    let key =
+        key.ok_or_else(|| wrong("the key type must be RSA, P-256, P-384, P-521 or Ed25519"))?;
     Ok(Key {
         id: None,
         algorithm: None,
@@ -108,15 +109,15 @@ fn of_info(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
 /// When the text is not a key set, or has no usable key.
 pub fn parse_jwks(bytes: &[u8]) -> Result<Vec<Key>, String> {
     let set: Value = serde_json::from_slice(bytes)
-        .map_err(|error| format!("the key set cannot be read: {error}"))?;
+        .map_err(|error| format!("the key set cannot be parsed: {error}"))?;
     let Some(list) = set.get("keys").and_then(Value::as_array) else {
-        return Err("the key set has no list \"keys\"".to_owned());
+        return Err("the key set has no \"keys\" list".to_owned());
     };
     let found = list.iter().filter_map(of_jwk).take(KEYS_MAX);
     let found: Vec<_> = found.collect();
     match found.is_empty() {
         true => {
-            Err("the key set holds no public key of RSA, P-256, P-384, P-521 or Ed25519".to_owned())
+            Err("the key set contains no RSA, P-256, P-384, P-521 or Ed25519 public key".to_owned())
         }
         false => Ok(found),
     }

@@ -58,20 +58,20 @@ impl JwtHeader {
         }
         let parts: Vec<_> = bearer.split('.').collect();
         let [head, _, _] = parts.as_slice() else {
-            return Err("it is no JWT: three parts with dots between".to_owned());
+            return Err("it is not a JWT: expected three parts separated by dots".to_owned());
         };
         let decoded = URL_SAFE_NO_PAD.decode(head).ok();
         let sent = decoded.and_then(|json| serde_json::from_slice::<RawHeader>(&json).ok());
-        let sent = sent.ok_or("it is no JWT: its first part cannot be read")?;
+        let sent = sent.ok_or("it is not a JWT: its header cannot be parsed")?;
         if sent.crit.is_some() {
-            return Err("it asks for an extension that nobody knows here (crit)".to_owned());
+            return Err("it requires an unsupported extension (crit)".to_owned());
         }
         let named = sent.alg.as_deref().unwrap_or("none");
         let taken = |one: &&Algorithm| Algorithm::named(named) == Some(**one);
         let Some(algorithm) = settings.algorithms.iter().find(taken) else {
             let taken = settings.algorithms.iter().map(Algorithm::to_string);
             return Err(format!(
-                "it is signed by {named:?}, and the auth method takes {} alone",
+                "it is signed with {named:?}, but the auth method only accepts {}",
                 taken.collect::<Vec<_>>().join(", ")
             ));
         };
@@ -111,7 +111,7 @@ impl JwtHeader {
                 continue;
             }
             by_id |= self.key_id.is_some() && key.has_id();
-            let unreadable = |why| JwtError::Bearer(format!("it cannot be read: {why}"));
+            let unreadable = |why| JwtError::Bearer(format!("it cannot be parsed: {why}"));
             if let Some(claims) = self.signed_claims(bearer, key).map_err(unreadable)? {
                 return Ok(claims);
             }
@@ -156,7 +156,7 @@ fn check_issuer(claims: &Claims, settings: &Jwt, issuer: Option<&str>) -> Result
     let said = claims.get("iss").and_then(Value::as_str).unwrap_or("");
     match bound.into_iter().chain(issuer).find(|one| *one != said) {
         Some(wanted) => Err(format!(
-            "it is issued by {said:?}, and the auth method takes those of {wanted:?} alone"
+            "its issuer is {said:?}, but the auth method only accepts {wanted:?}"
         )),
         None => Ok(()),
     }
@@ -178,7 +178,7 @@ fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), String> {
         return match said.is_empty() || settings.uses_discovery() {
             true => Ok(()),
             false => Err(format!(
-                "it has the audience {said:?}, and the auth method has no BoundAudiences: add the audience there if it is meant for this cluster"
+                "it has the audience {said:?}, but the auth method has no BoundAudiences: add the audience there if it is meant for this cluster"
             )),
         };
     }
@@ -189,7 +189,7 @@ fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), String> {
     {
         true => Ok(()),
         false => Err(format!(
-            "it is for {said:?}, and the auth method takes those for {:?} alone",
+            "its audience is {said:?}, but the auth method only accepts {:?}",
             settings.audiences
         )),
     }
@@ -201,7 +201,7 @@ fn time(claims: &Claims, name: &str) -> Result<Option<i64>, String> {
         None | Some(Value::Null) => Ok(None),
         Some(Value::Number(number)) => Ok(number.as_f64().map(|seconds| seconds as i64)),
         // Passed over, it would count for ever.
-        Some(_) => Err(format!("its claim {name:?} is no time")),
+        Some(_) => Err(format!("its claim {name:?} is not a timestamp")),
     }
 }
 
@@ -210,7 +210,7 @@ fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), Strin
     let (issued, begins) = (time(claims, "iat")?, time(claims, "nbf")?);
     let ends = time(claims, "exp")?;
     if issued.or(begins).or(ends).is_none() {
-        return Err("it says nothing of its time (iat, nbf, exp)".to_owned());
+        return Err("it has no time claim (iat, nbf, exp)".to_owned());
     }
     let ends = ends.unwrap_or_else(|| {
         let from = issued.max(begins).unwrap_or(0);
@@ -225,7 +225,7 @@ fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), Strin
         return Err(format!("it expired {} s ago", now.saturating_sub(ends)));
     }
     for (from, what) in [
-        (Some(begins), "it does not count before"),
+        (Some(begins), "it is not valid until"),
         (issued, "it is issued"),
     ] {
         if let Some(from) = from
@@ -270,7 +270,7 @@ fn text(value: &Value) -> Option<String> {
 /// When a claim has no single value, or no list of them, as the auth method expects.
 pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, String> {
     let wrong = |name: &str, what: &str| {
-        format!("its claim {name:?} is not {what}: texts, numbers and true or false are")
+        format!("its claim {name:?} is not {what}: values must be strings, numbers or booleans")
     };
     let (mut values, mut lists) = (Map::new(), Map::new());
     let mut variables = BTreeMap::new();

@@ -74,7 +74,7 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, String> {
         uid: String,
     }
     let answer: Answer = serde_json::from_slice(answer)
-        .map_err(|error| format!("Kubernetes' review of it cannot be read: {error}"))?;
+        .map_err(|error| format!("cannot parse the TokenReview response: {error}"))?;
     let Status {
         authenticated,
         user,
@@ -82,8 +82,8 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, String> {
     } = answer.status;
     match (authenticated, error.as_str()) {
         (true, "") => {}
-        (_, "") => return Err("Kubernetes does not know it".to_owned()),
-        (_, error) => return Err(format!("Kubernetes refuses it: {error}")),
+        (_, "") => return Err("Kubernetes did not authenticate it".to_owned()),
+        (_, error) => return Err(format!("Kubernetes rejected it: {error}")),
     }
     let parts: Vec<_> = user.username.split(':').collect();
     match parts.as_slice() {
@@ -95,7 +95,7 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, String> {
             })
         }
         _ => Err(format!(
-            "it is of {:?}, which is no service account",
+            "it belongs to {:?}, which is not a service account",
             user.username
         )),
     }
@@ -123,7 +123,7 @@ pub fn service_account_endpoint(api: &HttpsEndpoint, account: &ServiceAccount) -
 /// When the answer cannot be parsed.
 pub fn service_name_annotation(answer: &[u8]) -> Result<Option<String>, String> {
     let answer: Value = serde_json::from_slice(answer)
-        .map_err(|error| format!("its service account cannot be read: {error}"))?;
+        .map_err(|error| format!("its service account cannot be parsed: {error}"))?;
     let annotations = &answer["metadata"]["annotations"];
     let name = annotations[SERVICE_NAME].as_str().unwrap_or("");
     Ok((!name.is_empty()).then(|| name.to_owned()))

@@ -158,13 +158,13 @@ impl OidcStart {
         let keys = self.meta.len();
         if keys > START_META_MAX {
             return Some(format!(
-                "Meta has {keys} keys, and may have {START_META_MAX}"
+                "Meta has {keys} keys; the maximum is {START_META_MAX}"
             ));
         }
         let texts = self.method.len() + self.redirect_uri.len() + self.client_nonce.len();
         let len = texts + meta_bytes(&self.meta);
         (len > START_BYTES_MAX)
-            .then(|| format!("the request has {len} bytes, and may have {START_BYTES_MAX}"))
+            .then(|| format!("the request has {len} bytes; the maximum is {START_BYTES_MAX}"))
     }
 }
 
@@ -173,7 +173,7 @@ impl OidcCallback {
     pub fn invalid(&self) -> Option<String> {
         let len = self.state.0.len() + self.code.0.len();
         (len > BEARER_BYTES_MAX)
-            .then(|| format!("State and Code have {len} bytes, and may have {BEARER_BYTES_MAX}"))
+            .then(|| format!("State and Code have {len} bytes; the maximum is {BEARER_BYTES_MAX}"))
     }
 }
 
@@ -185,10 +185,12 @@ pub(super) fn read(given: &mut ConfigReader) -> Result<Oidc, String> {
     let client_id = given.needed("OIDCClientID")?;
     let redirect_uris = given.texts("AllowedRedirectURIs")?;
     if redirect_uris.is_empty() {
-        return Err("Config.AllowedRedirectURIs is required: the web interface needs https://HOST:PORT/ui/oidc/callback, and the command line http://localhost:8550/oidc/callback".to_owned());
+        return Err("Config.AllowedRedirectURIs is required: the web interface needs https://HOST:PORT/ui/oidc/callback, and the CLI http://localhost:8550/oidc/callback".to_owned());
     }
     if let Some(bad) = redirect_uris.iter().find(|uri| Url::parse(uri).is_err()) {
-        return Err(format!("Config.AllowedRedirectURIs: {bad:?} is no URL"));
+        return Err(format!(
+            "Config.AllowedRedirectURIs: {bad:?} is not a valid URL"
+        ));
     }
     let source = Source::Remote(Remote::Discovery(provider.clone()));
     Ok(Oidc {
@@ -248,7 +250,7 @@ fn client_proof(given: &mut ConfigReader, provider: &str) -> Result<ClientProof,
             Ok(ClientProof::Assertion { key, audience })
         }
         (_, true) => Err(
-            "Config.OIDCClientSecret and Config.OIDCClientAssertion exclude each other: the client proves itself by one of them"
+            "Config.OIDCClientSecret and Config.OIDCClientAssertion are mutually exclusive: set only one of them"
                 .to_owned(),
         ),
     }
@@ -387,18 +389,18 @@ impl Oidc {
     pub fn check_id_token(&self, claims: &Claims, nonce: &Secret) -> Result<(), String> {
         let text = |name: &str| claims.get(name).and_then(Value::as_str);
         if text("nonce") != Some(nonce.0.as_str()) {
-            return Err("it is of another login: its nonce is wrong".to_owned());
+            return Err("its nonce does not match this login".to_owned());
         }
         let audiences = audiences(claims);
         let client = self.client_id.as_str();
         if !audiences.contains(&client) || text("azp").is_some_and(|party| party != client) {
             return Err(format!(
-                "it is for {audiences:?}, and not for OIDCClientID {client:?}"
+                "its audience {audiences:?} does not include OIDCClientID {client:?}"
             ));
         }
         match claims.get("exp") {
             Some(Value::Number(_)) => Ok(()),
-            _ => Err("it does not say when it expires (exp)".to_owned()),
+            _ => Err("it has no expiration time (exp)".to_owned()),
         }
     }
 }
@@ -424,7 +426,7 @@ impl TokenResponse {
             access_token: Option<String>,
         }
         let answer: Answer = serde_json::from_slice(answer)
-            .map_err(|error| format!("the provider's answer cannot be read: {error}"))?;
+            .map_err(|error| format!("cannot parse the provider's response: {error}"))?;
         let id_token = answer.id_token.ok_or("the provider sent no id_token")?;
         Ok(Self {
             id_token: Secret(id_token),
@@ -440,7 +442,7 @@ impl TokenResponse {
 pub fn add_userinfo(claims: &mut Claims, answer: &[u8]) -> Result<(), String> {
     let more: Claims = serde_json::from_slice(answer).map_err(|error| error.to_string())?;
     if more.get("sub") != claims.get("sub") {
-        return Err("it is about another person (sub)".to_owned());
+        return Err("its subject does not match the ID token (sub)".to_owned());
     }
     claims.extend(more);
     Ok(())

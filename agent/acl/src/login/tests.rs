@@ -158,12 +158,15 @@ fn key_set_yields_only_usable_keys() {
     let keys = parse_jwks(set.to_string().as_bytes()).unwrap();
     assert_eq!(keys.len(), 1, "{keys:?}");
     for (bad, why) in [
-        ("{", "cannot be read"),
-        ("{}", "no list"),
-        (r#"{"keys":[]}"#, "holds no public key"),
+        ("{", "cannot be parsed"),
+        ("{}", "no \"keys\" list"),
+        (
+            r#"{"keys":[]}"#,
+            "contains no RSA, P-256, P-384, P-521 or Ed25519 public key",
+        ),
         (
             r#"{"keys":[{"kty":"oct","k":"AAAA"}]}"#,
-            "holds no public key",
+            "contains no RSA, P-256, P-384, P-521 or Ed25519 public key",
         ),
     ] {
         let said = parse_jwks(bad.as_bytes()).unwrap_err();
@@ -220,14 +223,18 @@ fn auth_method_config_is_parsed_or_refused() {
         (
             "jwt",
             r#"{"JWTValidationPubKeys": ["x"]}"#.to_owned(),
-            "JWTValidationPubKeys holds a key that cannot be used",
+            "JWTValidationPubKeys contains a key that cannot be used",
         ),
         ("jwt", r#"{"JWKSURL": "ftp://x"}"#.to_owned(), "https"),
-        ("jwt", r#"{"JWKSURL": "x"}"#.to_owned(), "is no URL"),
+        (
+            "jwt",
+            r#"{"JWKSURL": "x"}"#.to_owned(),
+            "is not a valid URL",
+        ),
         (
             "jwt",
             r#"{"JWKSURL": "https://a:b@x"}"#.to_owned(),
-            "user's name",
+            "must not contain credentials",
         ),
         (
             "jwt",
@@ -237,7 +244,7 @@ fn auth_method_config_is_parsed_or_refused() {
         (
             "jwt",
             set(r#", "OIDCDiscoveryCACert": "x""#),
-            "OIDCDiscoveryCACert is only for OIDCDiscoveryURL",
+            "OIDCDiscoveryCACert requires OIDCDiscoveryURL",
         ),
         ("jwt", set(r#", "JWTSupportedAlgs": ["none"]"#), "\"none\""),
         (
@@ -245,7 +252,7 @@ fn auth_method_config_is_parsed_or_refused() {
             set(r#", "JWTSupportedAlgs": ["HS256"]"#),
             "\"HS256\"",
         ),
-        ("jwt", set(r#", "BoundAudiences": 5"#), "list of texts"),
+        ("jwt", set(r#", "BoundAudiences": 5"#), "list of strings"),
         ("jwt", set(r#", "ClaimMappings": {"a": "b c"}"#), "\"b c\""),
         (
             "jwt",
@@ -267,7 +274,7 @@ fn auth_method_config_is_parsed_or_refused() {
         (
             "kubernetes",
             r#"{"Host": "x", "CACert": "y", "ServiceAccountJWT": "z"}"#.to_owned(),
-            "no JWT",
+            "not a JWT",
         ),
         (
             "kubernetes",
@@ -338,21 +345,21 @@ fn token_reviews_are_parsed() {
     assert_eq!(identity.variables["serviceaccount.name"], "web");
     assert_eq!(identity.fields["serviceaccount"]["namespace"], "prod");
     for (status, why) in [
-        (user("system:node:n1"), "no service account"),
+        (user("system:node:n1"), "not a service account"),
         (
             user("system:serviceaccount:prod:../x"),
-            "no service account",
+            "not a service account",
         ),
         (
             user("system:serviceaccount:prod:web:more"),
-            "no service account",
+            "not a service account",
         ),
-        (json!({ "authenticated": false }), "does not know it"),
+        (json!({ "authenticated": false }), "did not authenticate it"),
         (
             json!({ "authenticated": false, "error": "expired" }),
-            "refuses it: expired",
+            "rejected it: expired",
         ),
-        (json!({}), "does not know it"),
+        (json!({}), "did not authenticate it"),
     ] {
         let said = answer(status).unwrap_err();
         assert!(said.contains(why), "{said}");
@@ -360,7 +367,7 @@ fn token_reviews_are_parsed() {
     assert!(
         parse_token_review(b"<html>")
             .unwrap_err()
-            .contains("cannot be read")
+            .contains("cannot be parsed")
     );
     let api = HttpsEndpoint::read("https://k:6443/base/", "").unwrap();
     assert_eq!(

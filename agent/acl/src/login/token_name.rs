@@ -22,7 +22,7 @@ pub(super) fn check_format(format: &str, known: &[String]) -> Result<(), String>
     match parsed.variables().find(|name| !is_known(name)) {
         None => Ok(()),
         Some(name) => Err(format!(
-            "{TOKEN_NAME_FORMAT}: there is no {name}; there are: {}",
+            "{TOKEN_NAME_FORMAT}: unknown variable {name}; available: {}",
             [&VARIABLES.map(str::to_owned)[..], known]
                 .concat()
                 .join(", ")

@@ -26,7 +26,7 @@ pub enum Error {
         source: io::Error,
     },
     /// A file without the expected content.
-    #[error("{} does not hold {what} in PEM form: {why}", path.display())]
+    #[error("{} does not contain {what} in PEM format: {why}", path.display())]
     Content {
         /// Expected content.
         what: &'static str,
@@ -46,7 +46,7 @@ pub enum Error {
         why: String,
     },
     /// An unsupported cipher suite.
-    #[error("tls_cipher_suites: {name:?} is not spoken here; known are {known}")]
+    #[error("tls_cipher_suites: {name:?} is not supported; use {known}")]
     Suite {
         /// Its name.
         name: String,
@@ -54,9 +54,7 @@ pub enum Error {
         known: String,
     },
     /// Datacenter and domain do not form a valid server name.
-    #[error(
-        "{name:?} cannot be the name of a server in a certificate: change datacenter or domain"
-    )]
+    #[error("{name:?} is not a valid server name for a certificate: change datacenter or domain")]
     Name {
         /// The name.
         name: String,
@@ -105,7 +103,7 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
 }
 
 /// Begins the reason why a file in DER form cannot be used.
-const DER: &str = "it is in DER form; convert it with";
+const DER: &str = "it is in DER format; convert it with";
 
 /// Whether the content begins like a certificate or a key in DER form: a sequence of more than 127 bytes.
 fn is_der(bytes: &[u8]) -> bool {
@@ -126,7 +124,7 @@ pub fn authorities(
     for path in files {
         for certificate in certificates(&path)? {
             roots.add(certificate).map_err(|error| Error::Content {
-                what: "certificates of authorities",
+                what: "CA certificates",
                 path: path.clone(),
                 why: error.to_string(),
             })?;
@@ -140,7 +138,7 @@ pub fn authorities(
 /// # Errors
 /// When it cannot be read, or has none.
 pub fn files_of(folder: &Path) -> Result<Vec<PathBuf>, Error> {
-    let what = "the folder of authorities";
+    let what = "the CA directory";
     let failed = |source| Error::Read {
         what,
         path: folder.to_owned(),

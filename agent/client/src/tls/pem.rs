@@ -63,7 +63,7 @@ pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Resu
     }
     if now < good.begins {
         return Err(format!(
-            "tls.crt: it is not good before {} s from now",
+            "tls.crt: it is not valid until {} s from now",
             good.begins - now
         ));
     }
@@ -75,13 +75,13 @@ pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Resu
     let at = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now).unwrap_or(0)));
     verifier
         .verify_client_cert(own, between, at)
-        .map_err(|error| format!("tls.crt: ca.crt does not vouch for it: {error}"))?;
+        .map_err(|error| format!("tls.crt: it cannot be verified with ca.crt: {error}"))?;
     let parsed = ParsedCertificate::try_from(own).map_err(|error| format!("tls.crt: {error}"))?;
     for name in names {
         let wanted = ServerName::try_from(name.clone())
-            .map_err(|_| format!("\"{name}\" cannot stand in a certificate"))?;
+            .map_err(|_| format!("\"{name}\" is not a valid name for a certificate"))?;
         verify_server_name(&parsed, &wanted)
-            .map_err(|_| format!("tls.crt: it does not name {name}"))?;
+            .map_err(|_| format!("tls.crt: it is not valid for {name}"))?;
     }
     Ok(())
 }
@@ -108,9 +108,9 @@ fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, String> {
     let chain = certificates(&pair.cert).map_err(|why| format!("tls.crt: {why}"))?;
     // The library's error may quote the key.
     let key = PrivateKeyDer::from_pem_slice(normalize(&pair.key).as_bytes())
-        .map_err(|_| "tls.key: there is no private key in PEM form".to_owned())?;
+        .map_err(|_| "tls.key: there is no private key in PEM format".to_owned())?;
     CertifiedKey::from_der(chain.clone(), key, &super::crypto_provider())
-        .map_err(|error| format!("tls.crt and tls.key do not belong together: {error}"))?;
+        .map_err(|error| format!("tls.crt and tls.key do not match: {error}"))?;
     Ok(chain)
 }
 
@@ -197,22 +197,19 @@ mod tests {
         };
         let elsewhere = vec!["server.dc2.consul".to_owned()];
         let cases = [
-            (check(&other.cert, &good, &name, now), "does not vouch"),
+            (check(&other.cert, &good, &name, now), "cannot be verified"),
             (check("", &good, &name, now), "ca.crt: there is no"),
-            (
-                check(&one.cert, &mixed, &name, now),
-                "do not belong together",
-            ),
+            (check(&one.cert, &mixed, &name, now), "do not match"),
             (check(&one.cert, &torn, &name, now), "tls.key: there is no"),
             (check(&one.cert, &empty, &name, now), "tls.crt: there is no"),
             (check(&one.cert, &good, &name, now + 90_000), "it expired"),
             (
                 check(&one.cert, &good, &name, now - 4000),
-                "not good before",
+                "not valid until",
             ),
             (
                 check(&one.cert, &good, &elsewhere, now),
-                "does not name server.dc2",
+                "is not valid for server.dc2",
             ),
         ];
         for (result, expected) in cases {

@@ -14,7 +14,7 @@ use agent_state::{
     GLOBAL_MANAGEMENT, ImportedAcl, NodeIdentity, ServiceIdentity, TemplatedPolicy,
 };
 
-pub(super) const LEGACY: &str = "it belongs to the old ACL system, which Consul 1.11 removed";
+pub(super) const LEGACY: &str = "it belongs to the legacy ACL system, which Consul 1.11 removed";
 
 const NANOSECONDS_PER_MILLISECOND: u64 = 1_000_000;
 

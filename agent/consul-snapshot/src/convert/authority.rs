@@ -109,7 +109,7 @@ impl Authority {
             !key.private_key.is_empty() && key.root_cert.trim() == active.root_cert.trim()
         };
         let Some(key) = self.keys.iter().find(is_of_root) else {
-            let reason = "its private key is not in the snapshot: this cluster keeps its own certificate authority";
+            let reason = "its private key is not in the snapshot: this cluster keeps its own CA";
             left_out.add(&type_name(CA_CONFIG), reason, &config.provider);
             return None;
         };

@@ -19,7 +19,7 @@ const BOUND_API_GATEWAY: &str = "bound-api-gateway";
 /// A field that Consul derives from `Config`.
 const DERIVED: (&str, &str) = ("proxy-defaults", "Protocol");
 
-const INVALID: &str = "this version refuses it";
+const INVALID: &str = "this version rejects it";
 
 /// Converts a config entry.
 pub(super) fn entry(value: Value, left_out: &mut LeftOut) -> Result<ConfigEntry, Refused> {
@@ -41,7 +41,7 @@ fn read(fields: Json, left_out: &mut LeftOut) -> Result<ConfigEntry, Refused> {
         !is_derived && !find(&fields, path).is_some_and(is_unset)
     };
     for path in ignored.iter().filter(is_lost) {
-        let reason = "this version does not know the field";
+        let reason = "this version does not support the field";
         left_out.add(&type_name(CONFIG_ENTRY), reason, &format!("{name}: {path}"));
     }
     Ok(ConfigEntry {

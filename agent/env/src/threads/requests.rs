@@ -76,7 +76,7 @@ impl RequestThreads {
             let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
             let started = started.as_mut()?;
             let thread = RuntimeThread::start(Role::Requests(index)).inspect_err(|error| {
-                tracing::warn!(target: "agent", %error, "Cannot start another thread for requests; the others take its work");
+                tracing::warn!(target: "agent", %error, "Cannot start another request thread; continuing with the existing ones");
             });
             started.push(thread.ok()?);
             started.last().map(RuntimeThread::handle)

@@ -182,7 +182,7 @@ impl Driver {
         }
         if hello.datacenter != self.settings.pool {
             let describe = |pool: &str| match pool {
-                ALL_DATACENTERS => "in the pool of all datacenters".to_owned(),
+                ALL_DATACENTERS => "in the WAN pool".to_owned(),
                 datacenter => format!("in datacenter '{datacenter}'"),
             };
             return Err(Refusal::Other(format!(

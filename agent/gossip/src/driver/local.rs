@@ -46,7 +46,7 @@ impl Driver {
         if self.rejoins.len() == FLAPPING {
             tracing::error!(
                 target: "serf",
-                "this node is declared dead again and again: another one may be using its node id {}, \
+                "this node is declared dead repeatedly: another one may be using its node id {}, \
                  or datagrams do not reach it at {}", who.id, who.addr,
             );
         }

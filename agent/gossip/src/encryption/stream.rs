@@ -44,7 +44,7 @@ impl Sealer {
         let read = stream.read_exact(&mut theirs).await;
         read.map_err(|error| match was_closed(&error) {
             true => io::Error::other(
-                "it closed the connection: it may not use gossip encryption, which this node does",
+                "it closed the connection: it may have gossip encryption disabled, while this node has it enabled",
             ),
             false => error,
         })?;

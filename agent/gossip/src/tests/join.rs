@@ -234,7 +234,7 @@ async fn wan_pool_and_lan_pool_refuse_each_other() {
         let error = one.join(other).await.unwrap_err();
         assert!(matches!(error, JoinError::Refused { .. }), "{error}");
         let text = error.to_string();
-        assert!(text.contains("in the pool of all datacenters"), "{text}");
+        assert!(text.contains("in the WAN pool"), "{text}");
         assert!(text.contains("in datacenter 'dc1'"), "{text}");
     }
 }

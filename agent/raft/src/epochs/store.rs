@@ -34,7 +34,7 @@ struct Content {
 /// The file cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot read {path}: {source}; if it is damaged, move it aside, and this server learns its content from the others"
+    "cannot read {path}: {source}; if it is damaged, move it aside, and this server fetches its content from the other servers"
 )]
 pub struct Error {
     path: PathBuf,
@@ -167,7 +167,7 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Epochs> {
     match content.version {
         VERSION => Ok(content.epochs),
         other => Err(io::Error::other(format!(
-            "version {other} is newer than this program"
+            "version {other} is newer than this binary"
         ))),
     }
 }

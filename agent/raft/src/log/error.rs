@@ -10,7 +10,7 @@ use crate::codec;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The log's folder could not be created.
-    #[error("cannot create folder {}: {source}", .path.display())]
+    #[error("cannot create directory {}: {source}", .path.display())]
     CreateFolder {
         /// The folder.
         path: PathBuf,
@@ -18,7 +18,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The log's folder could not be read.
-    #[error("cannot list folder {}: {source}", .path.display())]
+    #[error("cannot list directory {}: {source}", .path.display())]
     ListFolder {
         /// The folder.
         path: PathBuf,
@@ -26,7 +26,7 @@ pub enum Error {
         source: io::Error,
     },
     /// A folder could not be synced, so file names in it may not be durable.
-    #[error("cannot sync folder {}: {source}", .path.display())]
+    #[error("cannot sync directory {}: {source}", .path.display())]
     SyncFolder {
         /// The folder.
         path: PathBuf,
@@ -102,7 +102,7 @@ pub enum Error {
         path: PathBuf,
     },
     /// The log was written by a newer program.
-    #[error("log segment {} has format version {found}, this program reads {}", .path.display(), super::segment::VERSION)]
+    #[error("log segment {} has format version {found}, this binary supports {}", .path.display(), super::segment::VERSION)]
     Version {
         /// The segment's file.
         path: PathBuf,

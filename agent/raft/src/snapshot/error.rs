@@ -8,7 +8,7 @@ use agent_env::Shortage;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The folder of snapshots could not be created.
-    #[error("cannot create folder {}: {source}", .path.display())]
+    #[error("cannot create directory {}: {source}", .path.display())]
     CreateFolder {
         /// The folder.
         path: PathBuf,
@@ -16,7 +16,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The folder of snapshots could not be read.
-    #[error("cannot list folder {}: {source}", .path.display())]
+    #[error("cannot list directory {}: {source}", .path.display())]
     ListFolder {
         /// The folder.
         path: PathBuf,
@@ -24,7 +24,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The folder could not be synced, so file names in it may not be durable.
-    #[error("cannot sync folder {}: {source}", .path.display())]
+    #[error("cannot sync directory {}: {source}", .path.display())]
     SyncFolder {
         /// The folder.
         path: PathBuf,
@@ -103,7 +103,7 @@ pub enum Error {
         reason: String,
     },
     /// The snapshot was written by a newer program.
-    #[error("snapshot {} has format version {found}, this program reads {}", .path.display(), super::VERSION)]
+    #[error("snapshot {} has format version {found}, this binary supports {}", .path.display(), super::VERSION)]
     Version {
         /// The file.
         path: PathBuf,

@@ -60,11 +60,11 @@ impl SnapshotReader {
         let len = usize::try_from(len)
             .ok()
             .filter(|len| *len <= SECTION_BYTES_MAX && *len as u64 <= max_len)
-            .ok_or_else(|| self.corrupt(start, "impossible length of a section"))?;
+            .ok_or_else(|| self.corrupt(start, "invalid section length"))?;
         let expected = self.read(4)?;
         let content = self.read(len)?;
         if crc32c::crc32c(&content) != le_u32(&expected, 0) {
-            return Err(self.corrupt(start, "wrong checksum of a section"));
+            return Err(self.corrupt(start, "section checksum mismatch"));
         }
         self.crc = crc32c::crc32c_append(crc32c::crc32c_append(self.crc, &expected), &content);
         self.sections += 1;
@@ -79,7 +79,7 @@ impl SnapshotReader {
             return Err(self.corrupt(start, "wrong number of sections"));
         }
         if self.crc != le_u32(crc, 0) {
-            return Err(self.corrupt(start, "wrong checksum of the whole file"));
+            return Err(self.corrupt(start, "file checksum mismatch"));
         }
         if self.offset != self.snapshot.len {
             return Err(self.corrupt(self.offset, "bytes after the end"));
@@ -124,7 +124,7 @@ pub(super) fn check(path: &Path, file: &dyn File) -> Result<(Meta, u64, u64), Er
     let body = u64::from(le_u32(&header, 12));
     let body_start = PREFIX_BYTES as u64 + body;
     if body > META_BYTES_MAX || body_start + TRAILER_BYTES as u64 > len {
-        return Err(bad("impossible length"));
+        return Err(bad("invalid length"));
     }
     let expected = le_u32(&header, 16);
     let body = usize::try_from(body).unwrap_or(usize::MAX);

@@ -94,7 +94,7 @@ fn services_in_a_secondary_datacenter_verify_with_the_primarys_root() {
     let root = datacenters.primary.root();
     assert_eq!(
         datacenters.follow(NOW),
-        "there is none for this trust domain"
+        "this datacenter has none for this trust domain"
     );
     let half = NOW + 8760 * HOUR_MS / 2;
     assert_eq!(datacenters.next(NOW), Step::Wait(half));
@@ -170,7 +170,7 @@ fn secondary_follows_rotation_and_expiry_of_the_primarys_roots() {
     );
     assert_eq!(
         datacenters.follow(later),
-        "the primary datacenter has another root"
+        "the primary datacenter has a different root"
     );
     let (new, after) = (datacenters.primary.root(), datacenters.leaf(later));
     assert_eq!(datacenters.secondary.store.ca_roots().len(), 2);

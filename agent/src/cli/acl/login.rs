@@ -8,7 +8,8 @@ use super::super::api::{ApiFlags, ServerFlags};
 use super::super::{CommandResult, Failure, Io, flags};
 use super::{Call, oidc_login, text};
 
-/// Exchanges a bearer token for an ACL token, using an auth method. With -type=oidc, people log in in a browser instead.
+/// Exchanges a bearer token for an ACL token, using an auth method. With -type=oidc, the login
+/// takes place in a browser instead.
 #[derive(Parser)]
 struct LoginFlags {
     #[command(flatten)]
@@ -18,7 +19,7 @@ struct LoginFlags {
     /// Name of the auth method
     #[arg(long, default_value = "")]
     method: String,
-    /// Type of the auth method: kubernetes, jwt or oidc; only oidc must be given
+    /// Type of the auth method: kubernetes, jwt or oidc; only required for oidc
     #[arg(long = "type", default_value = "")]
     kind: String,
     /// File with the bearer token: a Kubernetes service account token or a JWT

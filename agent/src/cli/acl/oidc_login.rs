@@ -69,7 +69,7 @@ pub(super) async fn login(
     let Callback { mut stream, code } = match waiting.await {
         Ok(callback) => callback.map_err(Failure::because(&wrong))?,
         Err(_) => {
-            let text = "Error logging in: nobody completed the login within 10 minutes";
+            let text = "Error logging in: the login was not completed within 10 minutes";
             return Err(Failure::Message(text.to_owned()));
         }
     };
@@ -86,7 +86,7 @@ pub(super) async fn login(
     };
     let said = match &token {
         Ok(_) => "You are logged in. You can close this page and go back to the terminal.",
-        Err(_) => "The login failed. The terminal says why.",
+        Err(_) => "The login failed. See the terminal for details.",
     };
     // The browser may have been closed. The terminal has the result too.
     let _ = answer(&mut stream, "200 OK", said).await;
@@ -116,7 +116,7 @@ async fn callback(listener: &TcpListener, state: &str) -> std::io::Result<Callba
                 match code_of(&target, state) {
                     Some(code) => return Ok(Callback { stream, code }),
                     None => {
-                        let _ = answer(&mut stream, "404 Not Found", "This is not the login that the terminal waits for.").await;
+                        let _ = answer(&mut stream, "404 Not Found", "This response does not belong to the login that was started in the terminal.").await;
                     }
                 }
             }

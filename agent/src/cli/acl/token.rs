@@ -45,7 +45,7 @@ struct Flags {
     /// create: secret ID of the token, a UUID [default: random]
     #[arg(long, default_value = "")]
     secret: String,
-    /// Name, for people
+    /// Human-readable name of the token
     #[arg(long)]
     name: Option<String>,
     /// Description

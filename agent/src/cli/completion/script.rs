@@ -14,7 +14,7 @@ enum Shell {
     Zsh,
 }
 
-/// Prints the completion script of a shell, for a folder from which the shell loads completions.
+/// Prints the completion script for a shell; save it in the shell's completions directory.
 #[derive(Parser)]
 struct Flags {}
 

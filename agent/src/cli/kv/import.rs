@@ -9,7 +9,7 @@ use agent_client::KvPut;
 use agent_env::text_file;
 use agent_types::go_base64;
 
-/// Imports keys from the JSON that `kv export` prints, or that the agent answers to /v1/kv/?recurse.
+/// Imports keys from the JSON that `kv export` prints, or the response of /v1/kv/?recurse.
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]

@@ -32,15 +32,20 @@ pub(super) fn plan(plan: &Tallies, is_verify: bool) -> String {
     });
     if is_verify {
         for (kind, tally) in plan {
-            list(&mut text, *kind, "missing on the new side", &tally.created);
+            list(
+                &mut text,
+                *kind,
+                "missing in the new cluster",
+                &tally.created,
+            );
             list(&mut text, *kind, "different", &tally.changed);
             list(
                 &mut text,
                 *kind,
-                "no longer on the old side",
+                "no longer in the old cluster",
                 &tally.deleted,
             );
-            list(&mut text, *kind, "only on the new side", &tally.only_new);
+            list(&mut text, *kind, "only in the new cluster", &tally.only_new);
         }
     }
     add_omissions(&mut text, plan);
@@ -186,9 +191,9 @@ mod tests {
                       keys  1001       0          0          3     1         7\n";
         let reasons = "Left out: keys 1, 2, 3, 4, 5 and 2 more: why\n";
         assert_eq!(plan(&tallies(), false), format!("{counts}{reasons}"));
-        let names = "keys: missing on the new side: a\\u{1b}\n\
-                     keys: missing on the new side: 1000 more\n\
-                     keys: only on the new side: own\n";
+        let names = "keys: missing in the new cluster: a\\u{1b}\n\
+                     keys: missing in the new cluster: 1000 more\n\
+                     keys: only in the new cluster: own\n";
         assert_eq!(plan(&tallies(), true), format!("{counts}{names}{reasons}"));
     }
 

@@ -13,8 +13,9 @@ use crate::consul_snapshot;
 use agent_client::archive::About;
 use agent_consul_snapshot::{LeftOutItem, unwrap_own};
 
-/// Prints the contents of a snapshot of this program or of Consul: its index and term, and the size of each table. For one
-/// of Consul, also what a restore would leave out. Needs no running agent.
+/// Prints the contents of a snapshot saved by consulcluster or by Consul: its index and term, and
+/// the size of each table. For a Consul snapshot, also prints what a restore would skip. Needs no
+/// running agent.
 #[derive(Parser)]
 #[command(after_help = S3_HELP)]
 struct Flags {

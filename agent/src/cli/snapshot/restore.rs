@@ -16,8 +16,9 @@ use agent_client::query;
 /// Longest time for the restore to be replicated to all servers.
 const TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Restores the cluster state from a snapshot, of this program or of Consul. The current state, with all keys, services
-/// and sessions, is lost. The exit code is 2 if it was restored without some objects of Consul.
+/// Restores the cluster state from a snapshot saved by consulcluster or by Consul. The current
+/// state, with all keys, services and sessions, is lost. The exit code is 2 if some objects of a
+/// Consul snapshot were skipped.
 #[derive(Parser)]
 #[command(after_help = S3_HELP)]
 struct Flags {

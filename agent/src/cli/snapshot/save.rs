@@ -27,7 +27,7 @@ struct Flags {
     server: ServerFlags,
     #[command(flatten)]
     s3: S3Flags,
-    /// Create the parent folders of FILE
+    /// Create the parent directories of FILE
     #[arg(long)]
     make_folders: Option<bool>,
     /// Delete this older snapshot (a file or s3://BUCKET/KEY) after the new one is verified; may be repeated
@@ -60,7 +60,8 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let mut older = Vec::new();
     for text in &flags.delete {
         if text == file {
-            let text = format!("-delete names {text}, which is where the new one goes");
+            let text =
+                format!("-delete names {text}, which is the destination of the new snapshot");
             return Err(Failure::Usage(text));
         }
         // A job does not wait long for them either: the next one deletes what is left.
@@ -109,7 +110,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     for (text, location) in older {
         if flags.report.is_some() && !report.has_room_for(text) {
             // Nothing is deleted that the report cannot name. The next job is told to delete it again.
-            writeln!(io.out, "Left {text}: the report is full")?;
+            writeln!(io.out, "Did not delete {text}: the report is full")?;
             continue;
         }
         match location.delete().await {

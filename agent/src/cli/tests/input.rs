@@ -152,7 +152,7 @@ fn wrong_environment_variables_are_named() {
         (
             "CONSUL_CAPATH",
             "/no/such",
-            "authorities /no/such: No such file",
+            "CA directory /no/such: No such file",
         ),
         (
             "CONSUL_HTTP_TOKEN_FILE",

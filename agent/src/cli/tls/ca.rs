@@ -6,7 +6,8 @@ use super::{CommandResult, Failure, Io, days, must_be_new, print_validity, save}
 use crate::cli::flags;
 use agent_client::tls::issue::{self, Authority};
 
-/// Creates a CA for the certificates of agents: DOMAIN-agent-ca.pem and DOMAIN-agent-ca-key.pem in the current folder.
+/// Creates a CA for the certificates of agents: DOMAIN-agent-ca.pem and DOMAIN-agent-ca-key.pem in
+/// the current directory.
 #[derive(Parser)]
 struct Flags {
     /// With -name-constraint: another domain for which the CA may sign certificates; may be repeated

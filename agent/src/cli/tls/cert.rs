@@ -16,7 +16,8 @@ const WARNING: &str = "==> WARNING: Server Certificates grants authority to beco
     that are not server nodes. Store them as securely as CA keys.
 ";
 
-/// Creates a certificate and its private key in the current folder. One of -server, -client and -cli is required.
+/// Creates a certificate and its private key in the current directory. One of -server, -client and
+/// -cli is required.
 #[derive(Parser)]
 struct Flags {
     /// Additional DNS name (SAN) of the certificate; may be repeated
@@ -28,7 +29,7 @@ struct Flags {
     /// PEM file with the CA certificate [default: DOMAIN-agent-ca.pem]
     #[arg(long)]
     ca: Option<String>,
-    /// Create a certificate for the command line
+    /// Create a certificate for the CLI
     #[arg(long)]
     cli: Option<bool>,
     /// Create a certificate for a client agent

@@ -20,7 +20,7 @@ A key includes everything below it. Keys outside this list are errors.
 | used | has Consul's meaning; a change needs a restart |
 | used, reloadable | has Consul's meaning; `agent reload` applies a change |
 | deprecated | has the meaning of its new name; the log warns |
-| no effect | the log warns if the key is switched on |
+| no effect | the log warns if the key is enabled |
 | accepted | has no effect and causes no warning, as in Consul |
 | always on | the log warns if the key is false |
 | refused | the agent does not start, because it would be less safe than requested |

@@ -124,7 +124,7 @@ async fn change<A: Api>(server: &Server<A>, step: AclCommand) -> Result<bool, Er
 }
 
 fn changed_again() -> Error {
-    Error::internal("somebody else changes it all the time: try again")
+    Error::internal("the object is being modified concurrently: try again")
 }
 
 /// Reads and decodes the request's JSON body.

@@ -357,5 +357,5 @@ pub(crate) fn named(name: String, missing: &'static str) -> Result<String, Error
 
 /// The error for an answer of the wrong type, as from a server of another version.
 pub(crate) fn unexpected() -> Error {
-    Error::internal("rpc error making call: unexpected answer")
+    Error::internal("rpc error making call: unexpected response")
 }

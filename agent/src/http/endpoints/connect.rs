@@ -211,7 +211,7 @@ pub(crate) async fn configuration<A: Api>(
     match server.api().set_ca_config(update).await? {
         true => Ok(empty(StatusCode::OK)),
         false => Err(Error::internal(
-            "the CA configuration was changed by somebody else: its index is not that of cas",
+            "the CA configuration was modified concurrently: its index does not match cas",
         )),
     }
 }

@@ -397,7 +397,9 @@ fn refused(error: entries::Error) -> Error {
 }
 
 fn contended() -> Error {
-    Error::internal("the intentions of this destination change all the time, try again later")
+    Error::internal(
+        "the intentions of this destination are being modified concurrently, try again later",
+    )
 }
 
 #[derive(Deserialize, Default)]

@@ -189,7 +189,7 @@ async fn put_questionable<A: Api>(
 ) -> Result<Response, Error> {
     key_names::check(server.settings(), &key)?;
     let mut response = put(server, request, key).await?;
-    let warning = format!("Consul 1.22 and later refuse this key: {problem}");
+    let warning = format!("Consul 1.22 and later reject this key: {problem}");
     response.set("X-Consul-KV-Warning", Value::Text(warning));
     Ok(response)
 }

@@ -75,7 +75,7 @@ async fn unused_id<A: Api>(server: &Server<A>, text: &str) -> Result<Uuid, Error
         .answer
     {
         Answer::PreparedQuery(Some(known)) if known.id == id => Err(Error::bad_request(format!(
-            "A prepared query with ID {id} exists already"
+            "A prepared query with ID {id} already exists"
         ))),
         _ => Ok(id),
     }
@@ -231,7 +231,7 @@ async fn execute<A: Api>(
         "" => server,
         HIDDEN_SECRET => {
             return Err(Error::internal(
-                "this query runs with a token of its own, which this agent is not told: ask the API of a server",
+                "this query runs with its own token, which this agent has no access to: send the request to a server",
             ));
         }
         secret => {

@@ -105,12 +105,12 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     }
     let commit = RestoreCommand::Commit { id, parts, crc32c };
     server.apply(Command::Restore(commit)).await?;
-    tracing::info!(target: "http", bytes = state.len(), "Restored a saved state");
+    tracing::info!(target: "http", bytes = state.len(), "Restored a snapshot");
     let Some(report) = report else {
         return Ok(empty(StatusCode::OK));
     };
     for item in &report.left_out {
-        tracing::warn!(target: "http", %item, "Not restored from the snapshot of Consul");
+        tracing::warn!(target: "http", %item, "Not restored from the Consul snapshot");
     }
     Ok(server.json(&request.params, &report))
 }
@@ -139,6 +139,6 @@ fn check(
     let (_, state) = archive::read(archive).map_err(|error| error.to_string())?;
     match Store::decode(&state) {
         Ok(store) => Ok((state, features(&store), None)),
-        Err(error) => Err(format!("the saved state cannot be read: {error}")),
+        Err(error) => Err(format!("the state in the snapshot cannot be read: {error}")),
     }
 }

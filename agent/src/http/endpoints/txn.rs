@@ -328,7 +328,9 @@ impl OpBody {
         }
         match session {
             Some(session) => session.into_op(),
-            None => Err("the operation names none of KV, Node, Service, Check, Session".to_owned()),
+            None => {
+                Err("the operation must have one of KV, Node, Service, Check, Session".to_owned())
+            }
         }
     }
 }

@@ -67,7 +67,7 @@ pub(crate) fn profile<A: Api>(server: &Server<A>, name: &str) -> Result<Response
     match name {
         "" => Ok(text(
             StatusCode::OK,
-            "cmdline\n\nThis agent has no Go runtime: use perf or heaptrack for profiles, and /v1/agent/metrics for figures.\n",
+            "cmdline\n\nThis agent has no Go runtime: use perf or heaptrack for profiles, and /v1/agent/metrics for metrics.\n",
         )),
         "cmdline" => {
             let arguments: Vec<_> = std::env::args_os()

@@ -16,7 +16,7 @@ use crate::http::error::Error;
 pub(crate) fn check_origin(head: &RequestHead) -> Result<(), Error> {
     match head.is_forgeable {
         true => Err(forbidden(
-            "A web page of another origin sent this request, which may change something: a page that is allowed to use this API must set the header X-Requested-With",
+            "Cross-origin write request rejected: a web page that is allowed to use this API must set the header X-Requested-With",
         )),
         false => Ok(()),
     }

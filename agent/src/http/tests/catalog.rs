@@ -149,13 +149,13 @@ async fn bad_requests_are_refused_in_consuls_words() {
             register,
             r#"{"Node":"n\n","Address":"a"}"#,
             400,
-            "Invalid node name \"n\\n\": remove line ends, tabs and other characters that are not printable",
+            "Invalid node name \"n\\n\": remove newlines, tabs and other characters that are not printable",
         ),
         (
             register,
             r#"{"Node":"n","Address":"a","Service":{"Service":"a\tb"}}"#,
             400,
-            "Invalid service name \"a\\tb\": remove line ends, tabs and other characters that are not printable",
+            "Invalid service name \"a\\tb\": remove newlines, tabs and other characters that are not printable",
         ),
         (
             register,

@@ -190,12 +190,12 @@ async fn an_invalid_ca_configuration_is_refused() {
         (
             json!({"Provider": "consul", "Config": {"RootCert": "x"}}),
             500,
-            "RootCert needs the PrivateKey",
+            "RootCert needs the matching PrivateKey",
         ),
         (
             json!({"Provider": "consul", "Config": {"PrivateKey": "x"}}),
             500,
-            "PrivateKey: not a key in PEM",
+            "PrivateKey: not a PEM-encoded key",
         ),
         (
             json!({"Provider": "consul", "Config": "x"}),

@@ -243,7 +243,7 @@ async fn keys_that_consul_refuses_by_now_are_written_with_a_warning() {
     put.is(200, "true");
     assert_eq!(
         put.header("x-consul-kv-warning"),
-        "Consul 1.22 and later refuse this key: it starts or ends with a space"
+        "Consul 1.22 and later reject this key: it starts or ends with a space"
     );
     let put = bench.put("/v1/kv/a%20b", "x").await;
     assert_eq!(put.header("x-consul-kv-warning"), "");
@@ -257,7 +257,7 @@ async fn with_validation_existing_keys_can_still_be_read_and_deleted() {
     });
     bench.put("/v1/kv/../a", "x").await.is(
         400,
-        "invalid key name \"../a\": it has the part \"..\", which leads out of a folder, and this agent has disable_kv_key_validation = false",
+        "invalid key name \"../a\": it contains the path segment \"..\", and this agent has disable_kv_key_validation = false",
     );
     let op = |verb: &str| json!([{"KV": {"Verb": verb, "Key": "../a"}}]).to_string();
     assert_eq!(bench.put("/v1/txn", op("set")).await.status, 409);

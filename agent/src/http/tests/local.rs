@@ -162,7 +162,7 @@ async fn an_agents_service_may_have_several_ports() {
     let refused = refused.await;
     assert_eq!(refused.status, 400, "{}", refused.body);
     assert!(
-        refused.body.contains("exclude each other"),
+        refused.body.contains("are mutually exclusive"),
         "{}",
         refused.body
     );

@@ -237,7 +237,7 @@ const CONSULS: [&str; 28] = [
     "private key type must be either ",
     "raft apply failed: ",
     "strconv.ParseUint: ",
-    "the CA configuration was changed by somebody else",
+    "the CA configuration was modified concurrently",
     "unknown CA provider ",
     "user event exceeds configured limit of ",
     // The bed's configuration, which cannot be read again.

@@ -33,7 +33,7 @@ async fn a_snapshot_is_saved_and_restored() {
     assert_eq!(refused.status, 400);
     let refused = bench.put("/v1/snapshot", b"\x1f\x8b\x08\x00").await;
     assert_eq!(refused.status, 400);
-    let damaged = "the snapshot of Consul is cut or damaged: ";
+    let damaged = "the Consul snapshot is truncated or corrupt: ";
     assert!(refused.body.starts_with(damaged), "{refused:?}");
     // What was refused never came near the log.
     assert_eq!(bench.fake.shared.load().last_index(), index);

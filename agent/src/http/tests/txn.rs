@@ -94,7 +94,7 @@ async fn invalid_operations_never_reach_the_log() {
         (7, "unknown Session verb \"create\""),
         (
             8,
-            "the operation names none of KV, Node, Service, Check, Session",
+            "the operation must have one of KV, Node, Service, Check, Session",
         ),
     ];
     assert_eq!(errors, wanted.map(|(at, text)| (at, text.to_owned())));

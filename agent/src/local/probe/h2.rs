@@ -96,13 +96,15 @@ async fn health(
         let _ = stream.flow_control().release_capacity(chunk.len());
         answer.extend_from_slice(&chunk);
         if answer.len() > ANSWER_MAX {
-            return Err(other("the answer is too long"));
+            return Err(other("the response is too long"));
         }
     }
     if let Some(trailers) = stream.trailers().await.map_err(io::Error::other)? {
         check_grpc_status(&trailers)?;
     }
-    let message = answer.get(5..).ok_or_else(|| other("the answer is cut"))?;
+    let message = answer
+        .get(5..)
+        .ok_or_else(|| other("the response is truncated"))?;
     Ok(decode_status(message))
 }
 

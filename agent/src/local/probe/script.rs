@@ -23,8 +23,8 @@ pub(super) async fn run(args: &[String], output_max: usize, timeout: Duration) -
             critical(format!("failed to run {args:?}: {error}"))
         }
         Ok((None, output)) => match output.text().as_str() {
-            "" => critical("Timed out: the program was stopped"),
-            text => critical(format!("Timed out: the program was stopped\n\n{text}")),
+            "" => critical("Timed out: the command was killed"),
+            text => critical(format!("Timed out: the command was killed\n\n{text}")),
         },
         Ok((Some(status), output)) => {
             let status = match status.code() {
@@ -64,7 +64,7 @@ async fn execute(
 ) -> io::Result<(Option<ExitStatus>, Output)> {
     let (program, rest) = args
         .split_first()
-        .ok_or_else(|| super::other("no program is configured"))?;
+        .ok_or_else(|| super::other("no command is configured"))?;
     let mut command = Command::new(program);
     let mut child = separate(&mut command)
         .args(rest)

@@ -222,7 +222,7 @@ async fn check_is_stopped_after_its_timeout() {
     let (status, output) = run(json!({"Args": ["sh", "-c", script], "Timeout": "500ms"})).await;
     assert_eq!(
         (status, output.as_str()),
-        (Critical, "Timed out: the program was stopped")
+        (Critical, "Timed out: the command was killed")
     );
     // The processes that the program started are killed too, if it got that far.
     if let Ok(pid) = std::fs::read_to_string(&file)
@@ -244,7 +244,7 @@ async fn check_is_stopped_after_its_timeout() {
         }
         milliseconds *= 2;
     };
-    assert_eq!(output, "Timed out: the program was stopped\n\nso far\n");
+    assert_eq!(output, "Timed out: the command was killed\n\nso far\n");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound");
     let (status, output) =

@@ -14,7 +14,7 @@ use agent_raft::transport::{self, Handler, IncomingCall};
 use agent_state::{self, CaRoots, Query};
 
 /// Error message of servers without `auto_encrypt.allow_tls`.
-pub(crate) const AUTO_ENCRYPT_DISABLED: &str = "auto_encrypt.allow_tls is off on this server: set it on all servers, so that clients with auto_encrypt.tls get a certificate";
+pub(crate) const AUTO_ENCRYPT_DISABLED: &str = "auto_encrypt.allow_tls is disabled on this server: set it on all servers, so that clients with auto_encrypt.tls get a certificate";
 
 /// Answers requests on connections without a client certificate.
 pub(crate) struct CertificateRequests {

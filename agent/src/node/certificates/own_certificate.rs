@@ -62,7 +62,7 @@ impl Node {
                     backoff.reset();
                     last_error.clear();
                     self.inner.certificate_error.store(None);
-                    tracing::info!(target: "agent", "this agent has its certificate: uri={} serial={}", signed.uri, signed.serial_number);
+                    tracing::info!(target: "agent", "received the agent's certificate: uri={} serial={}", signed.uri, signed.serial_number);
                     self.until_due(&signed).await;
                 }
                 // No server is known yet: wait for gossip.
@@ -126,7 +126,7 @@ impl Node {
                 Err(error) => Err(error.to_string()),
             }
         };
-        let unexpected = || format!("{server}: unexpected answer");
+        let unexpected = || format!("{server}: unexpected response");
         let roots = Request::Read(Query::CaRoots, ReadOptions::default());
         let roots = match ask(roots).await? {
             Answer::Read(reply) => match reply.answer {

@@ -30,7 +30,7 @@ impl Node {
     ) -> Result<Position, Error> {
         if !all_servers_support(&self.members(), SUPPORTS_INTERMEDIATE) {
             return Err(Error::Refused(
-                "a server here is of a version that cannot sign with an intermediate certificate: upgrade it first"
+                "a server in this datacenter runs a version that cannot sign with an intermediate certificate: upgrade it first"
                     .to_owned(),
             ));
         }
@@ -57,14 +57,14 @@ impl Node {
                 }
                 Step::Apply(step) => step,
                 Step::RequestIntermediate(kind, why) => {
-                    tracing::info!(target: "connect", "asking the primary datacenter for an intermediate certificate: {why}");
+                    tracing::info!(target: "connect", "requesting an intermediate certificate from the primary datacenter: {why}");
                     self.obtain_intermediate(server, primary, &roots, kind)
                         .await?
                 }
             };
             let proposed = server.propose_own(Command::Ca(step), self, deadline);
             if proposed.await? == Outcome::Bool(true) {
-                tracing::info!(target: "connect", "the certificate authority now uses the primary datacenter's roots");
+                tracing::info!(target: "connect", "the CA now uses the primary datacenter's roots");
             }
         }
         Err(Error::Busy)

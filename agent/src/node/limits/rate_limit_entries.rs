@@ -58,6 +58,6 @@ fn log(entry: Option<&ConfigEntry>, limit: Option<&RateLimit>) {
     let unknown = unknown.filter(|name| operation_name(name).is_none());
     let unknown: Vec<&str> = unknown.map(String::as_str).collect();
     if !unknown.is_empty() {
-        tracing::warn!(target: "rpc", "ExcludeEndpoints of the rate-limit config entry has names that no request has: {unknown:?}. The label op of the metric consul.rpc.rate_limit.exceeded has the names");
+        tracing::warn!(target: "rpc", "ExcludeEndpoints of the rate-limit config entry has unknown endpoint names: {unknown:?}. Use the values of the op label of the metric consul.rpc.rate_limit.exceeded");
     }
 }

@@ -136,7 +136,10 @@ impl Server {
         match settings(&method)? {
             AuthMethodConfig::Oidc(oidc) => Ok((method, oidc)),
             AuthMethodConfig::Jwt(_) | AuthMethodConfig::Kubernetes(_) => {
-                let why = format!("it is of type {:?}, and takes bearer tokens", method.kind);
+                let why = format!(
+                    "it is of type {:?}, and requires a bearer token",
+                    method.kind
+                );
                 Err(refused(&method, &why))
             }
         }
@@ -199,7 +202,7 @@ impl Logins {
         }
         let unix_s = env.clock.unix_ms() / 1000;
         let verified = self.verify(&https, &oidc.id_token, &sent.id_token.0, unix_s);
-        let wrong = |why: String| format!("the provider's ID token is refused: {why}");
+        let wrong = |why: String| format!("the provider's ID token was rejected: {why}");
         let mut claims = verified.await.map_err(wrong)?;
         oidc.check_id_token(&claims, &secrets.nonce)
             .map_err(wrong)?;

@@ -45,12 +45,12 @@ impl PendingLogins {
         let found = self.remove(&callback.state.0);
         let found = found.filter(|(begin, _)| !is_over(*begin, now));
         let (_, login) = found.ok_or(
-            "Expired or missing OAuth state: the login took too long, was completed before, or began at a leader that has changed; log in again",
+            "Expired or missing OAuth state: the login took too long, was already completed, or the leader changed; log in again",
         )?;
         let begun = (&login.start.method, &login.start.client_nonce);
         match begun == (&callback.method, &callback.client_nonce) {
             true => Ok(login),
-            false => Err("the login began with another AuthMethod or ClientNonce"),
+            false => Err("the login was started with a different AuthMethod or ClientNonce"),
         }
     }
 
@@ -121,7 +121,10 @@ mod tests {
                 ..OidcCallback::default()
             };
             let why = pending.take(&callback, now).unwrap_err();
-            assert!(why.contains("another AuthMethod or ClientNonce"), "{why}");
+            assert!(
+                why.contains("a different AuthMethod or ClientNonce"),
+                "{why}"
+            );
             assert!(take(&pending, "a", now).is_err(), "the first try ended it");
         }
     }

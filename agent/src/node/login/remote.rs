@@ -95,12 +95,12 @@ impl HttpsClient {
     async fn discover(&self, issuer: &HttpsEndpoint) -> Result<ProviderMetadata, String> {
         let endpoint = issuer.below(DISCOVERY);
         let body = self.get(&endpoint).await;
-        let body = body.map_err(|why| format!("its issuer cannot be asked: {why}"))?;
+        let body = body.map_err(|why| format!("its issuer cannot be queried: {why}"))?;
         let found: ProviderMetadata = serde_json::from_slice(&body)
             .map_err(|error| format!("{}{DISCOVERY} cannot be read: {error}", issuer.url))?;
         if found.issuer != issuer.url {
             return Err(format!(
-                "{} says that it is issuer {:?}: OIDCDiscoveryURL must be written as that",
+                "{} reports the issuer {:?}: OIDCDiscoveryURL must match it exactly",
                 issuer.url, found.issuer
             ));
         }
@@ -127,7 +127,8 @@ impl HttpsClient {
             answer.success()
         };
         let answer: Result<_, agent_client::Error> = asked.await;
-        let answer = answer.map_err(|error| format!("the provider takes no code: {error}"))?;
+        let answer = answer
+            .map_err(|error| format!("the provider rejected the authorization code: {error}"))?;
         TokenResponse::parse(&answer.body)
     }
 
@@ -156,7 +157,7 @@ pub(super) async fn review_token(
     kubernetes: &Kubernetes,
     bearer: &str,
 ) -> Result<ServiceAccount, String> {
-    let failed = |error: agent_client::Error| format!("Kubernetes cannot be asked: {error}");
+    let failed = |error: agent_client::Error| format!("cannot query Kubernetes: {error}");
     let token = format!("Bearer {}", kubernetes.token.0);
     let client = https.direct_client(&kubernetes.api).map_err(failed)?;
     let client = client.with_header(AUTHORIZATION.as_str(), &token);

@@ -27,7 +27,7 @@ pub(super) fn judge(own: &Result<StateHash, String>, all: &Hashes) -> Verdict {
         |other: &&StateHash| (&other.release, other.version) == (&own.release, own.version);
     let group: Vec<_> = all.values().flatten().filter(is_comparable).collect();
     if group.len() == 1 && all.len() > 1 {
-        let why = format!("no other server of release {} gave a hash", own.release);
+        let why = format!("no other server of release {} returned a hash", own.release);
         return Verdict::NotCompared(why);
     }
     let count = |state: &StateHash| group.iter().filter(|other| **other == state).count();

@@ -400,7 +400,7 @@ impl Compiler<'_> {
         };
         if depth >= DEPTH_MAX {
             return Err(format!(
-                "discovery chain {:?} has more than {DEPTH_MAX} splitters behind each other",
+                "discovery chain {:?} has more than {DEPTH_MAX} nested splitters",
                 self.request.service
             ));
         }

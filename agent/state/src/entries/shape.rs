@@ -148,7 +148,7 @@ impl Shape {
             (Shape::Optional(of), value) => of.read(value, path, unknown),
             (Shape::Text | Shape::Time, Value::String(text)) => Ok(Value::String(text)),
             (Shape::Text, Value::Number(number)) => Ok(Value::String(number.to_string())),
-            (Shape::Text | Shape::Time, _) => wrong("a text"),
+            (Shape::Text | Shape::Time, _) => wrong("a string"),
             (Shape::Bool, Value::Bool(is)) => Ok(Value::Bool(is)),
             (Shape::Bool, Value::String(text)) => match text.as_str() {
                 "true" | "1" => Ok(Value::Bool(true)),
@@ -158,7 +158,7 @@ impl Shape {
             (Shape::Bool, _) => wrong("true or false"),
             (Shape::Int, value) => match whole(&value) {
                 Some(number) => Ok(Value::Number(number.into())),
-                None => wrong("a whole number"),
+                None => wrong("an integer"),
             },
             (Shape::Float, value) => match real(&value) {
                 Some(number) => Ok(Value::Number(number)),

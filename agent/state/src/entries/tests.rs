@@ -179,7 +179,7 @@ fn invalid_entries_are_refused() {
         (json!({"Kind": "service-defaults"}), "Name is required"),
         (
             json!({"Kind": "service-defaults", "Name": "web\n"}),
-            "Invalid config entry name \"web\\n\": remove line ends, tabs and other characters that are not printable",
+            "Invalid config entry name \"web\\n\": remove newlines, tabs and other characters that are not printable",
         ),
         (
             json!({"Kind": "service-splitter", "Name": "x"}),

@@ -155,7 +155,7 @@ fn coerced(text: String, operator: Operator, kind: Schema) -> Result<Operand, (S
     match kind {
         Schema::Number => match text.parse() {
             Ok(number) => Ok(Operand::Number(number)),
-            Err(_) => Err((text, "it is no number".to_owned())),
+            Err(_) => Err((text, "it is not a number".to_owned())),
         },
         Schema::Bool => match go_bool::parse(&text) {
             Some(value) => Ok(Operand::Bool(value)),

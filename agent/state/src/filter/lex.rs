@@ -96,7 +96,7 @@ fn token(text: &str, rest: &str, at: usize) -> Result<(Token, usize), Error> {
             text,
             at,
             format!(
-                "unexpected character {other:?}: values with others than letters and digits need quotes"
+                "unexpected character {other:?}: values with characters other than letters and digits need quotes"
             ),
         )),
     }
@@ -127,7 +127,7 @@ fn quoted(text: &str, rest: &str, at: usize) -> Result<(Token, usize), Error> {
     while let Some((place, c)) = chars.next() {
         match c {
             '"' => return Ok((Token::Text(value), place + 1)),
-            '\n' => return Err(error(text, at + place, "a line end inside of quotes")),
+            '\n' => return Err(error(text, at + place, "newline inside a quoted string")),
             '\\' => {
                 let bad = || error(text, at + place, "invalid escape");
                 let (_, kind) = chars.next().ok_or_else(bad)?;

@@ -300,7 +300,7 @@ impl Parser<'_> {
                     }
                     _ => {
                         self.next -= 1;
-                        return Err(self.expected("a name or a place behind the dot"));
+                        return Err(self.expected("a name or an index after the dot"));
                     }
                 }
             } else if self.eat(&Token::OpenIndex) {

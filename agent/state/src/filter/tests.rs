@@ -162,11 +162,11 @@ fn errors_say_what_and_where() {
         ),
         (
             "Service.Service\n= web",
-            "2:1 (16): unexpected character '=': values with others than letters and digits need quotes",
+            "2:1 (16): unexpected character '=': values with characters other than letters and digits need quotes",
         ),
         (
             "web == \"web\" and é",
-            "1:18 (17): unexpected character 'é': values with others than letters and digits need quotes",
+            "1:18 (17): unexpected character 'é': values with characters other than letters and digits need quotes",
         ),
         (
             "\"web\" == web",
@@ -198,7 +198,7 @@ fn errors_say_what_and_where() {
         ),
         (
             "Service.Port == web",
-            "Selector \"Service.Port\" cannot be compared with \"web\": it is no number",
+            "Selector \"Service.Port\" cannot be compared with \"web\": it is not a number",
         ),
         (
             "Service.EnableTagOverride == 5",

@@ -426,7 +426,7 @@ pub enum DecodeError {
     #[error("no bytes")]
     Empty,
     /// Written by a newer version.
-    #[error("written in version {found}, understood up to {understood}")]
+    #[error("format version {found}, but this binary supports up to {understood}")]
     Version {
         /// The version found.
         found: u32,

@@ -510,7 +510,7 @@ impl Rows {
 }
 
 const CUT: DecodeError = DecodeError::Inconsistent {
-    what: "a section is cut",
+    what: "a section is truncated",
 };
 
 fn rows<T: DeserializeOwned>(

@@ -226,7 +226,7 @@ fn commands_of_another_version_or_cut_or_padded_are_refused() {
     let error = Stamped::decode(&newer).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "written in version 2, understood up to 1"
+        "format version 2, but this binary supports up to 1"
     );
     let mut padded = bytes.to_vec();
     padded.push(0);

@@ -90,7 +90,7 @@ impl<'a> Cursor<'a> {
             None => self.error(format!("expected {wanted}, but the file ends here")),
             Some('\n') => self.error(format!("expected {wanted}, but the line ends here")),
             Some('`') if self.rest().starts_with("```") => self.error(format!(
-                "expected {wanted}, found a fence of Markdown: remove it"
+                "expected {wanted}, found a Markdown code fence: remove it"
             )),
             Some(c @ ('\'' | '`' | '‘'..='‟' | '«' | '»')) => self.error(format!(
                 "expected {wanted}, found {c:?}: use straight double quotes"
@@ -159,7 +159,7 @@ impl<'a> Cursor<'a> {
             Some('t') => '\t',
             Some('u') => self.unicode(start)?,
             _ => {
-                let text = "no such escape in a string: a backslash is written twice";
+                let text = "invalid escape in a string: write a literal backslash as two";
                 return Err(TreeError::new(start, text));
             }
         })

@@ -33,7 +33,7 @@ fn skip_space(cursor: &mut Cursor<'_>) -> Result<(), TreeError> {
             let start = cursor.at();
             while !cursor.eat_str("*/") {
                 if cursor.bump().is_none() {
-                    return Err(TreeError::new(start, "this comment has no end"));
+                    return Err(TreeError::new(start, "this comment is not closed"));
                 }
             }
         } else {
@@ -205,7 +205,7 @@ fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, TreeError> {
     if marker.is_empty() || !cursor.eat('\n') {
         return Err(TreeError::new(
             start,
-            "<< must be followed by a word and a line end",
+            "<< must be followed by a word and a newline",
         ));
     }
     let mut lines = Vec::new();
@@ -218,7 +218,7 @@ fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, TreeError> {
         if !cursor.eat('\n') {
             return Err(TreeError::new(
                 start,
-                format!("no line {marker} ends this text"),
+                format!("this heredoc has no closing line {marker}"),
             ));
         }
     }

@@ -35,9 +35,9 @@ fn expected(cursor: &Cursor<'_>, wanted: &str) -> TreeError {
 fn skip_to_next(cursor: &mut Cursor<'_>) -> Result<(), TreeError> {
     skip_space(cursor);
     match cursor.peek() {
-        Some(end @ (']' | '}')) => Err(cursor.error(format!(
-            "no item follows the comma before {end:?}: remove it"
-        ))),
+        Some(end @ (']' | '}')) => {
+            Err(cursor.error(format!("trailing comma before {end:?}: remove it")))
+        }
         _ => Ok(()),
     }
 }

@@ -164,7 +164,7 @@ fn a_rebuild_needs_all_values() {
     }
     let why = tried(Some(&mixed), Some(&clients)).unwrap_err();
     assert!(
-        why.contains("cert.pem: ca.pem does not vouch for it"),
+        why.contains("cert.pem: it cannot be verified with ca.pem"),
         "{why}"
     );
 }

@@ -62,7 +62,7 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
                 let key = s["clients"]["tls.key"].clone();
                 s.get_mut("servers").unwrap().insert("tls.key".into(), key);
             },
-            "do not belong together",
+            "do not match",
         ),
         (
             "role",
@@ -70,7 +70,7 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
                 let clients = s["clients"].clone();
                 s.insert("servers".into(), clients);
             },
-            "does not name server.dc1.consul",
+            "is not valid for server.dc1.consul",
         ),
     ];
     for (name, spoil, expected) in bad {

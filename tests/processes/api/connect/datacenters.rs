@@ -11,7 +11,7 @@ const SETTINGS: &str = r#"primary_datacenter = "dc1"
 
 /// Log line of a leader that requests an intermediate certificate, up to the reason.
 const REQUESTS_INTERMEDIATE: &str =
-    "asking the primary datacenter for an intermediate certificate: ";
+    "requesting an intermediate certificate from the primary datacenter: ";
 
 /// Three servers of dc2, whose primary is dc1.
 fn secondary() -> Cluster {
@@ -78,7 +78,7 @@ fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
     let mut dc2 = secondary();
     let leader = dc2.leader_among(&SERVERS);
     // Without the primary datacenter it waits, and logs the reason. A root of its own would be another trust domain.
-    let why = "connect: the certificate authority cannot follow datacenter dc1, will retry, and stays as it is until then: No path to datacenter";
+    let why = "connect: the CA cannot follow datacenter dc1, will retry, and stays as it is until then: No path to datacenter";
     dc2[leader.as_str()].wait_for_line(why);
     let reply = dc2["A"].get("/v1/agent/connect/ca/leaf/web");
     assert_eq!(reply.status, 500);
@@ -91,7 +91,7 @@ fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
     let dc1 = primary();
     join(&dc1, &dc2);
     let both = wait_for_root_of(&dc2["C"], &dc1["A"]);
-    dc2[leader.as_str()].wait_for_line("the certificate authority follows datacenter dc1 again");
+    dc2[leader.as_str()].wait_for_line("the CA follows datacenter dc1 again");
     let here = leaf(&dc1["A"], "web", "");
     let there = leaf(&dc2["B"], "web", "");
     let domain = both["TrustDomain"].as_str().expect("a name");

@@ -128,7 +128,7 @@ fn a_downgrade_across_a_data_format_is_rejected_with_an_error() {
     assert!(
         output.contains("demo-server-2 exited 3 times without responding")
             && output.contains("identity.json")
-            && output.contains("version 9 is newer than this program"),
+            && output.contains("version 9 is newer than this binary"),
         "{output}"
     );
     assert_eq!(fs::read_to_string(&file).expect("it is there"), newer);

@@ -170,17 +170,20 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
     let unsigned = format!("eyJhbGciOiJub25lIn0{}.", &message[head.len()..]);
     for (sent, why) in [
         (bearer(json!({ "exp": now() - 3600 })), "it expired 36"),
+        (bearer(json!({ "nbf": now() + 3600 })), "is not valid until"),
         (
-            bearer(json!({ "nbf": now() + 3600 })),
-            "does not count before",
+            bearer(json!({ "exp": "never" })),
+            "\"exp\" is not a timestamp",
         ),
-        (bearer(json!({ "exp": "never" })), "\"exp\" is no time"),
-        (bearer(json!({ "iss": "evil" })), "it is issued by \"evil\""),
-        (bearer(json!({ "aud": "vault" })), "it is for [\"vault\"]"),
+        (bearer(json!({ "iss": "evil" })), "its issuer is \"evil\""),
+        (
+            bearer(json!({ "aud": "vault" })),
+            "its audience is [\"vault\"]",
+        ),
         (bearer(json!({ "team": {} })), "its claim \"team\""),
         (
             bearer(json!({ "team": "a b" })),
-            "\"a b\" is no name of a service",
+            "\"a b\" is not a valid service name",
         ),
         (format!("{tampered}.{signature}"), "not signed by a key"),
         (
@@ -189,15 +192,15 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
         ),
         (
             unsigned,
-            "it is signed by \"none\", and the auth method takes ES256 alone",
+            "it is signed with \"none\", but the auth method only accepts ES256",
         ),
-        ("garbage".to_owned(), "it is no JWT"),
-        (String::new(), "it is no JWT"),
+        ("garbage".to_owned(), "it is not a JWT"),
+        (String::new(), "it is not a JWT"),
     ] {
         let reply = log_in(&http, "ci", &sent);
         let text = reply.text();
         assert_eq!(reply.status, 403, "{text}");
-        let begin = "Permission denied: auth method \"ci\" does not take the bearer token: ";
+        let begin = "Permission denied: auth method \"ci\" rejected the bearer token: ";
         assert!(text.starts_with(begin) && text.contains(why), "{text}");
         assert!(sent.is_empty() || !text.contains(&sent), "{text}");
     }
@@ -342,7 +345,7 @@ fn invalid_methods_and_rules_are_refused() {
             "jwt",
             json!({ "JWTValidationPubKeys": ["x"] }),
             json!({}),
-            "Config.JWTValidationPubKeys holds a key that cannot be used",
+            "Config.JWTValidationPubKeys contains a key that cannot be used",
         ),
         (
             "jwt",
@@ -354,7 +357,7 @@ fn invalid_methods_and_rules_are_refused() {
             "jwt",
             json!({ "JWKSURL": "https://x", "Audiences": ["x"] }),
             json!({}),
-            "Config.Audiences is no setting of an auth method of type \"jwt\"",
+            "Config.Audiences is not a valid setting for an auth method of type \"jwt\"",
         ),
         (
             "jwt",
@@ -373,7 +376,7 @@ fn invalid_methods_and_rules_are_refused() {
             "jwt",
             json!({ "JWKSURL": "https://x" }),
             json!({ "TokenNameFormat": "${value.nope}" }),
-            "there is no value.nope",
+            "unknown variable value.nope",
         ),
     ] {
         let reply = put_method(&http, "bad", kind, &config, &more);

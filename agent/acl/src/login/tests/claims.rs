@@ -47,13 +47,13 @@ fn issuer_and_audience_must_be_the_bound_ones() {
         assert!(becomes(&more, &claims(json!("corp"), aud)).is_ok());
     }
     for (iss, aud, why) in [
-        (json!("evil"), json!("consul"), "issued by \"evil\""),
-        (json!(["corp"]), json!("consul"), "issued by \"\""),
-        (Value::Null, json!("consul"), "issued by \"\""),
-        (json!("corp"), json!("vault"), "for [\"vault\"]"),
-        (json!("corp"), json!([]), "for []"),
-        (json!("corp"), json!({ "consul": 1 }), "for []"),
-        (json!("corp"), Value::Null, "for []"),
+        (json!("evil"), json!("consul"), "its issuer is \"evil\""),
+        (json!(["corp"]), json!("consul"), "its issuer is \"\""),
+        (Value::Null, json!("consul"), "its issuer is \"\""),
+        (json!("corp"), json!("vault"), "audience is [\"vault\"]"),
+        (json!("corp"), json!([]), "audience is []"),
+        (json!("corp"), json!({ "consul": 1 }), "audience is []"),
+        (json!("corp"), Value::Null, "audience is []"),
     ] {
         let said = refused(more.clone(), claims(iss, aud));
         assert!(said.contains(why), "{said}");
@@ -94,33 +94,29 @@ fn times_are_checked_with_leeway() {
         (
             none.clone(),
             json!({ "nbf": NOW + 1, "exp": NOW + 9 }),
-            "does not count before 1 s",
+            "is not valid until 1 s",
         ),
         (none.clone(), json!({ "iat": NOW - 1 }), "it expired"),
         (json!({}), json!({ "iat": NOW - 211 }), "it expired"),
-        (
-            json!({}),
-            json!({ "exp": NOW + 211 }),
-            "does not count before",
-        ),
+        (json!({}), json!({ "exp": NOW + 211 }), "is not valid until"),
         (
             json!({}),
             json!({ "iat": NOW + 61, "nbf": NOW, "exp": NOW + 99 }),
             "it is issued 61 s",
         ),
-        (json!({}), json!({}), "nothing of its time"),
+        (json!({}), json!({}), "no time claim"),
         (
             json!({}),
             json!({ "exp": "9999999999" }),
-            "\"exp\" is no time",
+            "\"exp\" is not a timestamp",
         ),
         (
             json!({}),
             json!({ "exp": NOW + 9, "nbf": "0" }),
-            "\"nbf\" is no time",
+            "\"nbf\" is not a timestamp",
         ),
         (json!({}), json!({ "exp": -1e300 }), "it expired"),
-        (json!({}), json!({ "exp": 1e300 }), "does not count before"),
+        (json!({}), json!({ "exp": 1e300 }), "is not valid until"),
     ] {
         let said = refused(more.clone(), claims.clone());
         assert!(said.contains(why), "{more} {claims}: {said}");
@@ -136,8 +132,8 @@ fn jwt_with_another_algorithm_is_refused() {
     let good = issuer.sign(&json!({ "alg": "ES256" }), &claims);
     assert!(read(&good).is_ok());
     let with = |head: Value| read(&issuer.sign(&head, &claims)).unwrap_err();
-    assert!(with(json!({ "alg": "none" })).contains("signed by \"none\""));
-    assert!(with(json!({})).contains("signed by \"none\""));
+    assert!(with(json!({ "alg": "none" })).contains("signed with \"none\""));
+    assert!(with(json!({})).contains("signed with \"none\""));
     assert!(with(json!({ "alg": "RS256" })).contains("takes ES256 alone"));
     // Whoever knows the public key could make such a one.
     assert!(with(json!({ "alg": "HS256" })).contains("takes ES256 alone"));
@@ -154,9 +150,9 @@ fn jwt_with_another_algorithm_is_refused() {
         assert!(said.contains("not signed by a key"), "{said}");
     }
     for bad in ["", ".", "..", "a.b", "a.b.c.d", "a.b.c"] {
-        assert!(read(bad).unwrap_err().contains("it is no JWT"), "{bad}");
+        assert!(read(bad).unwrap_err().contains("it is not a JWT"), "{bad}");
     }
     // It is signed, but no claims.
     let list = issuer.sign(&json!({ "alg": "ES256" }), &json!([]));
-    assert!(read(&list).unwrap_err().contains("it cannot be read"));
+    assert!(read(&list).unwrap_err().contains("it cannot be parsed"));
 }

@@ -79,8 +79,14 @@ fn settings_of_type_oidc_are_checked() {
             json!({ "AllowedRedirectURIs": [] }),
             "AllowedRedirectURIs is required",
         ),
-        (json!({ "AllowedRedirectURIs": ["x"] }), "\"x\" is no URL"),
-        (json!({ "JWKSURL": "https://x" }), "JWKSURL is no setting"),
+        (
+            json!({ "AllowedRedirectURIs": ["x"] }),
+            "\"x\" is not a valid URL",
+        ),
+        (
+            json!({ "JWKSURL": "https://x" }),
+            "JWKSURL is not a valid setting",
+        ),
         (
             json!({ "OIDCDiscoveryURL": "http://x" }),
             "must be an https URL",
@@ -89,7 +95,10 @@ fn settings_of_type_oidc_are_checked() {
             json!({ "OIDCClientUsePKCE": "no" }),
             "must be true or false",
         ),
-        (json!({ "OIDCClientAssertion": {} }), "exclude each other"),
+        (
+            json!({ "OIDCClientAssertion": {} }),
+            "are mutually exclusive",
+        ),
         (
             assertion(json!({ "KeyAlgorithm": "ES256" })),
             "is not RS256",
@@ -97,7 +106,7 @@ fn settings_of_type_oidc_are_checked() {
         (assertion(json!({ "PrivateKey": {} })), "PemKey is required"),
         (
             assertion(json!({ "Key": 1 })),
-            "OIDCClientAssertion.Key is no setting",
+            "OIDCClientAssertion.Key is not a valid setting",
         ),
     ] {
         let said = oidc(&more).unwrap_err();
@@ -138,7 +147,7 @@ fn requests_for_a_login_page_are_small() {
     for (start, why) in [
         (
             start(65, String::new()),
-            "Meta has 65 keys, and may have 64",
+            "Meta has 65 keys; the maximum is 64",
         ),
         (start(0, "x".repeat(4097)), "the request has 4097 bytes"),
     ] {
@@ -228,11 +237,11 @@ fn an_id_token_is_for_this_client_and_this_login() {
     assert_eq!(check(&json!({})), Ok(()));
     assert_eq!(check(&json!({ "aud": ["x", "me"], "azp": "me" })), Ok(()));
     for (claims, why) in [
-        (json!({ "nonce": "other" }), "nonce is wrong"),
-        (json!({ "nonce": null }), "nonce is wrong"),
-        (json!({ "aud": "x" }), "not for OIDCClientID"),
-        (json!({ "azp": "x" }), "not for OIDCClientID"),
-        (json!({ "exp": null }), "when it expires"),
+        (json!({ "nonce": "other" }), "nonce does not match"),
+        (json!({ "nonce": null }), "nonce does not match"),
+        (json!({ "aud": "x" }), "does not include OIDCClientID"),
+        (json!({ "azp": "x" }), "does not include OIDCClientID"),
+        (json!({ "exp": null }), "no expiration time"),
     ] {
         let said = check(&claims).unwrap_err();
         assert!(said.contains(why), "{claims}: {said}");
@@ -282,6 +291,6 @@ fn tokens_are_named_by_the_format_of_their_auth_method() {
     let known = "auth_method_type, auth_method_name, value.name, value.missing";
     assert_eq!(
         why,
-        format!("TokenNameFormat: there is no value.nope; there are: {known}")
+        format!("TokenNameFormat: unknown variable value.nope; available: {known}")
     );
 }

@@ -136,7 +136,7 @@ fn missing_roles_are_skipped_and_invalid_names_are_refused() {
     assert!(bed.gives(&identity("", &[])).unwrap().is_empty());
     for bad in ["a b", "a\" { policy = \"write\" }", "ä"] {
         let why = bed.gives(&identity(bad, &[])).unwrap_err();
-        assert!(why.contains("is no name of a service"), "{why}");
+        assert!(why.contains("is not a valid service name"), "{why}");
     }
     let nothing = Identity {
         variables: BTreeMap::new(),
@@ -154,8 +154,8 @@ fn binding_rules_can_only_use_variables_of_their_auth_method() {
     let check = |name: &str| check_binding_rule(&method(), &rule(id, "", "service", name));
     assert_eq!(check("a-${value.team}"), Ok(()));
     let why = check("a-${value.nope}").unwrap_err();
-    assert!(why.contains("names value.nope"), "{why}");
-    assert!(why.ends_with("they have: value.team"), "{why}");
+    assert!(why.contains("refers to value.nope"), "{why}");
+    assert!(why.ends_with("available: value.team"), "{why}");
     let of_kubernetes = AclMethod {
         kind: "kubernetes".into(),
         ..method()

@@ -119,7 +119,7 @@ impl MethodBody {
             .any(|key| key.eq_ignore_ascii_case(NAME_FORMAT))
         {
             return Err(Error::bad_request(format!(
-                "{NAME_FORMAT} belongs beside Config, not into it"
+                "{NAME_FORMAT} is a top-level field, not a key of Config"
             )));
         }
         if !self.tokennameformat.is_empty() {

@@ -63,7 +63,7 @@ pub(super) fn flatten(nodes: &mut Nodes, chain: &str) -> Result<(), String> {
         .any(|key| parts(key, nodes, &mut counts) > SPLITS_MAX)
     {
         return Err(format!(
-            "discovery chain {chain:?} has a splitter with more than {SPLITS_MAX} parts, with those behind it"
+            "discovery chain {chain:?} has a splitter with more than {SPLITS_MAX} splits, including nested ones"
         ));
     }
     let mut done = BTreeSet::new();

@@ -346,7 +346,7 @@ fn chains_have_size_limits() {
     entries.push(to(DEPTH_MAX));
     assert_eq!(
         refused("s0", &entries),
-        "discovery chain \"s0\" has more than 64 splitters behind each other"
+        "discovery chain \"s0\" has more than 64 nested splitters"
     );
     // Each doubles the ways: 2^60 of them.
     let twice = |at: usize, name: &str| {
@@ -362,7 +362,7 @@ fn chains_have_size_limits() {
     entries.push(all_http());
     assert_eq!(
         refused("a0", &entries),
-        "discovery chain \"a0\" has a splitter with more than 1024 parts, with those behind it"
+        "discovery chain \"a0\" has a splitter with more than 1024 splits, including nested ones"
     );
 }
 

@@ -76,7 +76,7 @@ impl<R: Row> Table<R> {
         if self.modified(&key) != cas {
             return Err(Outcome::refuse(
                 Refusal::AclChanged,
-                "it was changed or removed by somebody else meanwhile: look at it again",
+                "it was modified or deleted concurrently: read it again and retry",
             ));
         }
         let old = self.rows.get(&key);

@@ -179,17 +179,17 @@ fn check_and_set_refuses_a_changed_row() {
     set_policy(&mut f, 11, "a", 0);
     let first = f.store.last_index();
     let outcome = set_policy(&mut f, 11, "b", 0);
-    is_refused(&outcome, Refusal::AclChanged, "look at it again");
+    is_refused(&outcome, Refusal::AclChanged, "read it again");
     assert_eq!(set_policy(&mut f, 11, "b", first), Outcome::Done);
     let second = f.store.last_index();
     let outcome = set_policy(&mut f, 11, "c", first);
-    is_refused(&outcome, Refusal::AclChanged, "look at it again");
+    is_refused(&outcome, Refusal::AclChanged, "read it again");
     let row = f.store.acl().policy(&id(11)).unwrap();
     assert_eq!(row.name, "b");
     assert_eq!((row.create_index, row.modify_index), (first, second));
     f.apply(Command::Acl(AclCommand::DeletePolicy(id(11))));
     let outcome = set_policy(&mut f, 11, "d", second);
-    is_refused(&outcome, Refusal::AclChanged, "look at it again");
+    is_refused(&outcome, Refusal::AclChanged, "read it again");
 }
 
 #[test]

@@ -85,13 +85,13 @@ fn logins_fail_while_the_key_server_is_untrusted_or_its_answer_invalid() {
             "html",
             200,
             "<html>".to_owned(),
-            "the key set cannot be read",
+            "the key set cannot be parsed",
         ),
         (
             "empty",
             200,
             r#"{"keys":[]}"#.to_owned(),
-            "holds no public key",
+            "contains no RSA, P-256, P-384, P-521 or Ed25519 public key",
         ),
         ("large", 200, " ".repeat(2 << 20), "length limit exceeded"),
     ] {
@@ -138,7 +138,7 @@ fn keys_are_found_by_oidc_discovery() {
         &issuer.bearer("web", &json!({ "iss": url })),
     ));
     let why = refused(&http, "ci", &issuer.bearer("web", &json!({})));
-    assert!(why.contains("it is issued by \"corp\""), "{why}");
+    assert!(why.contains("its issuer is \"corp\""), "{why}");
 
     // The issuer in the document must equal the URL in the settings.
     let mut slash = config;
@@ -147,7 +147,7 @@ fn keys_are_found_by_oidc_discovery() {
     let bearer = issuer.bearer("web", &json!({ "iss": url }));
     let why = refused(&http, "slash", &bearer);
     assert!(
-        why.contains("OIDCDiscoveryURL must be written as that"),
+        why.contains("OIDCDiscoveryURL must match it exactly"),
         "{why}"
     );
     let plain = json!({ "issuer": format!("{url}/"), "jwks_uri": "http://127.0.0.1/keys" });

@@ -74,11 +74,11 @@ fn service_accounts_get_the_permissions_of_matching_rules() {
     }
     let before = count_tokens(&http);
     for (bearer, why) in [
-        ("expired", "Kubernetes refuses it: token is expired"),
-        ("prod.a:b", "no service account"),
+        ("expired", "Kubernetes rejected it: token is expired"),
+        ("prod.a:b", "not a service account"),
         (
             "prod.gone",
-            "Kubernetes cannot be asked: Unexpected response code: 404",
+            "cannot query Kubernetes: Unexpected response code: 404",
         ),
     ] {
         let reply = log_in(&http, "k8s", bearer);

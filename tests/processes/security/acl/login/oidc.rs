@@ -200,7 +200,7 @@ fn logins_are_refused_with_a_reason() {
     let refused = |reply: Reply, why: &str| {
         let text = reply.text();
         assert_eq!(reply.status, 403, "{text}");
-        let begin = "Permission denied: auth method \"corp\" refuses the login: ";
+        let begin = "Permission denied: auth method \"corp\" rejected the login: ";
         assert!(text.starts_with(begin) && text.contains(why), "{text}");
     };
     refused(
@@ -208,10 +208,13 @@ fn logins_are_refused_with_a_reason() {
         "unauthorized redirect_uri: https://evil.example/",
     );
     for (claims, why) in [
-        (json!({ "nonce": "other" }), "its nonce is wrong"),
+        (json!({ "nonce": "other" }), "its nonce does not match"),
         (json!({ "exp": now() - 600 }), "it expired"),
-        (json!({ "aud": "other" }), "not for OIDCClientID \"me\""),
-        (json!({ "iss": "https://other" }), "it is issued by"),
+        (
+            json!({ "aud": "other" }),
+            "does not include OIDCClientID \"me\"",
+        ),
+        (json!({ "iss": "https://other" }), "its issuer is"),
     ] {
         let back = provider.log_in(&login_page(&http), &claims);
         refused(call_back(&http, &back, &json!({})), why);
@@ -220,7 +223,7 @@ fn logins_are_refused_with_a_reason() {
         (json!({ "State": "other" }), "missing OAuth state"),
         (
             json!({ "ClientNonce": "" }),
-            "another AuthMethod or ClientNonce",
+            "a different AuthMethod or ClientNonce",
         ),
         (json!({ "Code": "other" }), "invalid_grant"),
     ] {
@@ -238,11 +241,11 @@ fn logins_are_refused_with_a_reason() {
     // Each login can be completed once.
     let back = provider.log_in(&login_page(&http), &json!({}));
     secret(&call_back(&http, &back, &json!({})));
-    refused(call_back(&http, &back, &json!({})), "was completed before");
+    refused(call_back(&http, &back, &json!({})), "was already completed");
     assert_eq!(count_tokens(&http), before + 1);
     // Bearer tokens belong to other types.
     let reply = log_in(&http, "corp", "x");
-    refused(reply, "in a browser");
+    refused(reply, "requires a browser login");
 }
 
 #[test]
@@ -273,7 +276,7 @@ fn the_command_line_waits_for_the_browser() {
     let back = provider.log_in(page.trim(), &json!({}));
     let mut foreign = back.clone();
     foreign.set_query(Some("code=x&state=y"));
-    assert!(visit(&foreign).contains("not the login"));
+    assert!(visit(&foreign).contains("does not belong to the login"));
     assert!(visit(&back).starts_with("You are logged in."));
     assert_eq!(process.wait().code(), Some(0));
     let token = fs::read_to_string(&sink).expect("a token");
