@@ -347,7 +347,7 @@ service "web" { policy = "Write" intentions = "" sentinel { code = "x" } }"#;
             ),
             (
                 "key \"a\" { }",
-                "Invalid key policy: \"a\" has none (at 1:9)",
+                "Invalid key policy: \"a\" has no policy (at 1:9)",
             ),
             (
                 "key = \"read\"",

@@ -602,7 +602,7 @@ mod tests {
                 "a section is truncated",
             ),
             (&[section(&newer), end(1)], "version 9"),
-            (&[changed.into(), end(1)], "wrong checksum"),
+            (&[changed.into(), end(1)], "checksum mismatch"),
             (&[Bytes::from_static(b"\x07")], "unknown frame"),
             (&[Bytes::new()], "unknown frame"),
         ];

@@ -367,7 +367,7 @@ fn token_reviews_are_parsed() {
     assert!(
         parse_token_review(b"<html>")
             .unwrap_err()
-            .contains("cannot be parsed")
+            .contains("cannot parse")
     );
     let api = HttpsEndpoint::read("https://k:6443/base/", "").unwrap();
     assert_eq!(

@@ -134,9 +134,9 @@ fn jwt_with_another_algorithm_is_refused() {
     let with = |head: Value| read(&issuer.sign(&head, &claims)).unwrap_err();
     assert!(with(json!({ "alg": "none" })).contains("signed with \"none\""));
     assert!(with(json!({})).contains("signed with \"none\""));
-    assert!(with(json!({ "alg": "RS256" })).contains("takes ES256 alone"));
+    assert!(with(json!({ "alg": "RS256" })).contains("only accepts ES256"));
     // Whoever knows the public key could make such a one.
-    assert!(with(json!({ "alg": "HS256" })).contains("takes ES256 alone"));
+    assert!(with(json!({ "alg": "HS256" })).contains("only accepts ES256"));
     assert!(with(json!({ "alg": "ES256", "crit": ["b64"] })).contains("crit"));
     let parts: Vec<_> = good.split('.').collect();
     let other = base64(json!({ "iat": NOW, "admin": true }).to_string());
