@@ -290,13 +290,13 @@ fn load_rows(all: &[Samples], number: usize, unavoidable: &Unavoidable) -> Vec<R
     }
     let what = subject.name();
     rows.push(with_all(
-        row(format!("{what}: 99% take at most"), "ms"),
+        row(format!("{what}: p99 latency"), "ms"),
         all,
         number,
         Sample::p99_ms,
     ));
     rows.push(with_all(
-        row(format!("{what}: CPU of all servers for each"), "us"),
+        row(format!("{what}: CPU of all servers per request"), "us"),
         all,
         number,
         Sample::cpu,
@@ -311,7 +311,10 @@ fn disk_rows(all: &[Samples]) -> impl Iterator<Item = Row> {
         .all(|sample| sample.written.is_some());
     let subjects = [0, ONE_PUT].into_iter().filter(move |_| known);
     subjects.map(move |number| {
-        let what = format!("{}: bytes on the disks for each", SUBJECTS[number].name());
+        let what = format!(
+            "{}: bytes on the disks per request",
+            SUBJECTS[number].name()
+        );
         with_all(row(what, "B"), all, number, Sample::written)
     })
 }

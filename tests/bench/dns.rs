@@ -73,7 +73,7 @@ pub(crate) fn measure() -> Vec<Row> {
         if let Some(goal) = goal {
             answers = answers.goal(goal);
         }
-        let cost = row(format!("{what}: CPU of the server for each"), "us")
+        let cost = row(format!("{what}: CPU of the server per request"), "us")
             .ours(costs(&own))
             .with(Who::Consul, costs(&consuls));
         [answers, cost]

@@ -1,7 +1,7 @@
 //! Measures this project beside its peers and beside what kernel and disk take by themselves, in one run, and prints one table.
 //!
-//! `make bench` writes it into `docs/benchmarks.md`, too. `BENCH=PART` chooses a part, and `CONSUL=PATH` measures that program of
-//! Consul beside ours. Each part names its own settings. Progress is on stderr.
+//! `make bench` writes it into `docs/benchmarks.md`, too, without the goals. `BENCH=PART` chooses a part, and `CONSUL=PATH`
+//! measures that binary of Consul beside ours. Each part names its own settings. Progress is on stderr.
 
 mod agents;
 mod catalog;
@@ -18,6 +18,7 @@ mod million;
 mod page;
 mod secure;
 mod servers;
+mod summary;
 mod table;
 mod usage;
 mod value;
@@ -77,6 +78,9 @@ const SECTIONS: [&str; 5] = [
     "BENCH=production make bench",
 ];
 
+/// The section at the top of the page, with the headline figures of the parts that run together.
+const SUMMARY: &str = "summary";
+
 fn main() {
     end_children_on_panic();
     let part = std::env::var("BENCH").unwrap_or_default();
@@ -104,7 +108,7 @@ fn main() {
     let consul = servers::consul_version();
     let begun = Instant::now();
     let parts: Vec<Part> = chosen(&part).into_iter().map(measured).collect();
-    let mut programs = vec![format!("this project {}", env!("CARGO_PKG_VERSION"))];
+    let mut programs = vec![format!("consulcluster {}", env!("CARGO_PKG_VERSION"))];
     if table::has(&parts, Who::Etcd) {
         programs.push(format!("etcd {}", core::etcd_version()));
     }
@@ -112,10 +116,9 @@ fn main() {
         programs.push(format!("Consul {version}"));
     }
     let about = page::describe(begun.elapsed(), programs);
-    let text = format!("{about}\n\n{}", table::render(&parts));
-    println!("{text}");
+    println!("{about}\n\n{}", table::render(&parts));
     if let Some(section) = section(&part) {
-        page::write(section, &text);
+        publish(section, &about, &parts);
     }
     let rows = parts.iter().flat_map(|part| &part.rows);
     let missed = rows.filter(|row| row.is_met() == Some(false)).count();
@@ -123,6 +126,18 @@ fn main() {
         eprintln!("{missed} goals are missed");
         std::process::exit(1);
     }
+}
+
+/// Writes the results of a run into their section of the page.
+fn publish(section: &str, about: &str, parts: &[Part]) {
+    let mut results = table::without_goals(table::lines(parts));
+    if section != SECTIONS[0] {
+        return page::write(section, &format!("{about}\n\n{}", table::markdown(results)));
+    }
+    let summary = summary::take(&mut results);
+    page::write_chart(&summary::chart(&summary));
+    page::write(SUMMARY, &format!("{}\n{about}", table::markdown(summary)));
+    page::write(section, &table::markdown(results));
 }
 
 /// The parts that BENCH names, or all that run together.

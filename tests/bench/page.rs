@@ -6,7 +6,11 @@ use std::time::Duration;
 use crate::cores;
 
 /// The page, from the root of the workspace.
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/benchmarks.md");
+pub(crate) const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/benchmarks.md");
+
+/// The chart that the page shows.
+pub(crate) const CHART: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/images/benchmarks.svg");
 
 /// What a run was made with.
 struct Run {
@@ -57,10 +61,13 @@ fn sentence(run: &Run) -> String {
         0 => "which servers and load generator share".to_owned(),
         count => format!("{count} of them for the load generator alone"),
     };
+    let duration = match run.took.as_secs().div_ceil(60) {
+        1 => "1 minute".to_owned(),
+        minutes => format!("{minutes} minutes"),
+    };
     format!(
-        "{}, in {} minutes: {}.\n{}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.",
+        "{}, in {duration}: {}.\n{}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.",
         run.date,
-        run.took.as_secs().div_ceil(60),
         run.programs.join(", "),
         run.processor,
         run.cores,
@@ -80,6 +87,11 @@ pub(crate) fn write(section: &str, text: &str) {
         Ok(()) => eprintln!("written to {PAGE}"),
         Err(why) => panic!("{PAGE} was not changed: {why}"),
     }
+}
+
+/// Writes the chart of the page.
+pub(crate) fn write_chart(svg: &str) {
+    fs::write(CHART, svg).unwrap_or_else(|error| panic!("{CHART} was not changed: {error}"));
 }
 
 /// Replaces what stands between the marks of a section. All else stays as it is.
@@ -139,7 +151,7 @@ mod tests {
     #[test]
     fn the_page_has_the_sections_that_are_written() {
         let page = fs::read_to_string(PAGE).expect("the page");
-        for section in crate::SECTIONS {
+        for section in crate::SECTIONS.into_iter().chain([crate::SUMMARY]) {
             replace(&page, section, "new").expect(section);
         }
     }
@@ -149,7 +161,7 @@ mod tests {
         let mut run = Run {
             date: "2026-07-01".to_owned(),
             took: Duration::from_secs(725),
-            programs: vec!["this project 0.2.0".to_owned(), "etcd 3.6.4".to_owned()],
+            programs: vec!["consulcluster 0.2.0".to_owned(), "etcd 3.6.4".to_owned()],
             processor: "Some CPU".to_owned(),
             cores: 2,
             generator_cores: 0,
@@ -158,7 +170,7 @@ mod tests {
         };
         assert_eq!(
             sentence(&run),
-            "2026-07-01, in 13 minutes: this project 0.2.0, etcd 3.6.4.\n\
+            "2026-07-01, in 13 minutes: consulcluster 0.2.0, etcd 3.6.4.\n\
              Some CPU, 2 cores, which servers and load generator share; 23 GB of memory, Linux 6.1.0."
         );
         run.generator_cores = 1;

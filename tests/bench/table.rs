@@ -22,7 +22,7 @@ impl Who {
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Ours => "this project",
+            Self::Ours => "consulcluster",
             Self::Etcd => "etcd",
             Self::Consul => "Consul",
             Self::Limit => "physical limit",
@@ -185,8 +185,16 @@ pub(crate) struct Part {
     pub(crate) rows: Vec<Row>,
 }
 
-/// The table in Markdown, aligned so that it can be read in a terminal, too. Columns in which nothing stands are left out.
+/// The cells of a table, starting with its header.
+pub(crate) type Lines = Vec<Vec<String>>;
+
+/// The whole table in Markdown.
 pub(crate) fn render(parts: &[Part]) -> String {
+    markdown(lines(parts))
+}
+
+/// The cells of the table. Columns in which nothing stands are left out.
+pub(crate) fn lines(parts: &[Part]) -> Lines {
     let header = ["what"]
         .into_iter()
         .chain(Who::ALL.iter().map(|who| who.name()))
@@ -203,6 +211,24 @@ pub(crate) fn render(parts: &[Part]) -> String {
     for line in &mut lines {
         *line = used.iter().map(|column| line[*column].clone()).collect();
     }
+    lines
+}
+
+/// Removes the goals and whether they are met: they are for developers, not for the page.
+pub(crate) fn without_goals(mut lines: Lines) -> Lines {
+    let is_kept: Vec<bool> = lines[0]
+        .iter()
+        .map(|name| !matches!(name.as_str(), "goal" | ""))
+        .collect();
+    for line in &mut lines {
+        let mut is_kept = is_kept.iter();
+        line.retain(|_| is_kept.next() == Some(&true));
+    }
+    lines
+}
+
+/// A table in Markdown, aligned so that it can be read in a terminal, too.
+pub(crate) fn markdown(mut lines: Lines) -> String {
     let width = |column: usize| {
         let widths = lines.iter().map(|line| line[column].chars().count());
         widths.max().unwrap_or(0).max(3)

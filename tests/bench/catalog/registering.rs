@@ -52,8 +52,9 @@ pub(crate) fn inside() -> Vec<Row> {
             "/s",
         )
         .ours(Figure::under_load([(rate, generator)])),
-        row("the same: CPU of the agent for each", "us").ours(each(after.clients - before.clients)),
-        row("the same: CPU of all servers for each", "us")
+        row("the same: CPU of the agent per request", "us")
+            .ours(each(after.clients - before.clients)),
+        row("the same: CPU of all servers per request", "us")
             .ours(each(after.servers - before.servers)),
     ]
 }

@@ -141,7 +141,7 @@ fn reading(
         row(format!("`{path}`, {INSTANCES} instances"), "/s")
             .ours(rates(&own))
             .with(Who::Consul, rates(&consuls)),
-        row(format!("`{path}`: CPU of all servers for each"), "us")
+        row(format!("`{path}`: CPU of all servers per request"), "us")
             .ours(costs(&own))
             .with(Who::Consul, costs(&consuls)),
     ]

@@ -57,7 +57,7 @@ pub(super) fn measure() -> Vec<Row> {
         )
         .with(Who::Limit, Figure::under_load(limit))
         .goal(waiting::GOAL),
-        row("the same: CPU of all servers for each", "us"),
+        row("the same: CPU of all servers per request", "us"),
         row("the same: memory of each", "KB").goal(Goal::AtMost(4.0)),
         row(
             format!("watchers of other services that wake up, of {BYSTANDERS}"),

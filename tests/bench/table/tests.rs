@@ -37,7 +37,14 @@ fn figures_stand_beside_ratio_goal_and_load_generator() {
     let lines = cells(&text);
     assert_eq!(
         lines[0],
-        ["what", "this project", "etcd", "goal", "", "load generator"]
+        [
+            "what",
+            "consulcluster",
+            "etcd",
+            "goal",
+            "",
+            "load generator"
+        ]
     );
     assert!(
         lines[1]
