@@ -92,14 +92,15 @@ fn page() -> String {
          | same | answers like Consul, as far as the clients below and the tests look |\n\
          | differs | answers, with the difference in the note |\n\
          | missing | exists in Consul only |\n\
-         | ours | exists here only |\n\n\
+         | ours | exists in consulcluster only: [additional endpoints](endpoints.md) |\n\n\
          ## Tested clients\n\
          The column \"used by\" says which of these clients called an endpoint in a test.\n\n",
     );
     for (name, what) in CLIENTS {
         let _ = writeln!(page, "- *{name}*: {what}");
     }
-    page.push_str("\nDNS is tested with `dig` and `dnsperf`.\n\n## In general\n");
+    page.push_str("\nDNS is tested with `dig` and `dnsperf`. The Go modules and `py-consul` also pass their own test suites, with \
+         [these exceptions](internals/client-suites.md).\n\n## In general\n");
     for line in http::GENERAL {
         let _ = writeln!(page, "- {line}");
     }
@@ -111,7 +112,6 @@ fn page() -> String {
     http_table(&mut page);
     cli::table(&mut page);
     names::table(&mut page);
-    suite::table(&mut page);
     page
 }
 
@@ -140,17 +140,22 @@ fn label(status: Status) -> &'static str {
 
 #[test]
 fn the_page_matches_the_tables() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/compatibility.md");
-    let page = page();
-    if std::env::var_os("COMPATIBILITY").is_some_and(|wanted| wanted == "write") {
-        fs::write(&path, &page).expect("written");
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    for (name, page) in [
+        ("compatibility.md", page()),
+        ("internals/client-suites.md", suite::page()),
+    ] {
+        let path = docs.join(name);
+        if std::env::var_os("COMPATIBILITY").is_some_and(|wanted| wanted == "write") {
+            fs::write(&path, &page).expect("written");
+        }
+        let committed = fs::read_to_string(&path).unwrap_or_default();
+        assert!(
+            committed == page,
+            "docs/{name} differs from the tables in tests/clients/compatibility: \
+             run `COMPATIBILITY=write cargo test --workspace --test clients the_page`"
+        );
     }
-    let committed = fs::read_to_string(&path).unwrap_or_default();
-    assert!(
-        committed == page,
-        "docs/compatibility.md differs from the tables in tests/clients/compatibility: \
-         run `COMPATIBILITY=write cargo test -p tests --test clients the_page`"
-    );
 }
 
 #[test]

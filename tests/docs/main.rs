@@ -4,6 +4,7 @@
 //! user namespaces. docs/contributing.md describes how blocks are marked.
 
 mod page;
+mod references;
 mod static_checks;
 mod terminal;
 

@@ -21,4 +21,5 @@ mod rolling;
 mod s3;
 mod second_bootstrap;
 mod secure;
+mod tutorial;
 mod volumes;

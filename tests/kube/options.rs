@@ -70,7 +70,8 @@ fn use_documented_coredns(env: &TestEnv, address: &str) {
         println!("there is no CoreDNS: its configuration is not tested");
         return;
     }
-    let page = std::fs::read_to_string(source_path("docs/kubernetes.md")).expect("a page");
+    let page =
+        std::fs::read_to_string(source_path("docs/kubernetes-networking.md")).expect("a page");
     let start = page.find("consul:53 {").expect("a server block");
     let length = page[start..].find("\n}").expect("its end") + 2;
     let addresses = AddressBlock::take();

@@ -34,7 +34,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "info",
         Differs,
-        "additional lines; `runtime` describes this program",
+        "additional lines; `runtime` describes a Rust process",
     ),
     (
         "intention",
@@ -55,7 +55,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "migrate",
         Ours,
-        "copies the contents of a Consul cluster to a cluster of this project",
+        "copies the contents of a Consul cluster to consulcluster",
     ),
     ("monitor", Same, ""),
     (
@@ -121,7 +121,7 @@ pub(super) fn missing() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn table(page: &mut String) {
-    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage have this program's words. `consul` may be a link to `agent`. Of the proxies in `HTTP_PROXY` and `HTTPS_PROXY`, only those with `http://` are used.\n\n");
+    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. `consul` may be a link to `agent`. Of the proxies in `HTTP_PROXY` and `HTTPS_PROXY`, only those with `http://` are used.\n\n");
     page.push_str("| verb | status | note |\n| --- | --- | --- |\n");
     for (verb, status, note) in ROWS {
         let _ = writeln!(page, "| `{verb}` | {} | {note} |", label(*status));

@@ -90,15 +90,16 @@ impl GoSuite {
     }
 }
 
-pub(super) fn table(page: &mut String) {
-    page.push_str(
-        "\n## Tests of the clients themselves\n\
-         Two clients are published with tests that start an agent. With this agent all of them pass, except those in \
-         the tables.\n",
+/// The page `docs/internals/client-suites.md`.
+pub(super) fn page() -> String {
+    let mut page = String::from(
+        "# Test suites of Consul's clients\n\n\
+         This page is generated from `tests/clients/compatibility/suite.rs`. Two clients are published with tests that \
+         start an agent.\nAll of them pass with consulcluster, except those in the tables.\n",
     );
     for suite in GO_SUITES {
         let _ = writeln!(page, "\nConsul's Go module {}:\n", suite.version);
-        failing_table(page, &suite.failing());
+        failing_table(&mut page, &suite.failing());
     }
     page.push_str(
         "\n`py-consul` 1.8.0, without two tests that need a container (`test_agent_checks` and \
@@ -108,7 +109,8 @@ pub(super) fn table(page: &mut String) {
     let failing: Vec<_> = lines
         .map(|line| line.split_once('\t').expect("a name and a reason"))
         .collect();
-    failing_table(page, &failing);
+    failing_table(&mut page, &failing);
+    page
 }
 
 /// Failing tests with their reasons. Neighbours with the same reason share a row.

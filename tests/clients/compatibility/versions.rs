@@ -55,8 +55,8 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
     (
         "2.0",
         "certificate metrics",
-        Missing,
-        "the web interface and the log name certificates that expire soon",
+        Differs,
+        "only [`consul.agent.tls.cert.expiry`](metrics.md#cluster-health); the web interface and the log name certificates that expire soon",
     ),
     (
         "2.0",

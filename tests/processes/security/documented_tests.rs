@@ -1,5 +1,5 @@
-//! Checks the tables at the end of `docs/security.md` and `docs/limits.md`, which name the tests for each attacker and each
-//! limit: the tests exist, and no attacker or limit is missing.
+//! Checks the tables of `docs/internals/test-coverage.md`, which name the tests for each attacker of `docs/security.md` and
+//! each limit of `docs/limits.md`: the tests exist, and no attacker or limit is missing.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,8 +7,7 @@ use std::path::Path;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// Heading of the section with the table of tests.
-const TESTS: &str = "\n## Tests\n";
+const COVERAGE: &str = "docs/internals/test-coverage.md";
 
 /// First header cells of the tables whose rows need tests, or `none`.
 const COVERED: [&str; 4] = ["attacker", "input", "setting", "what, for each agent"];
@@ -34,11 +33,8 @@ fn subjects(text: &str) -> Vec<&str> {
     subjects
 }
 
-/// The problems of a page, one sentence each.
-fn problems(page: &str, tests: &BTreeSet<String>) -> Vec<String> {
-    let Some((text, table)) = page.split_once(TESTS) else {
-        return vec!["there is no section \"Tests\"".into()];
-    };
+/// The problems of a page and its table of tests, one sentence each.
+fn problems(text: &str, table: &str, tests: &BTreeSet<String>) -> Vec<String> {
     let rows = table.lines().filter_map(cells).skip(2);
     let rows: Vec<_> = rows.collect();
     let mut problems = Vec::new();
@@ -98,10 +94,23 @@ fn all_tests(folder: &Path, names: &mut BTreeSet<String>) {
 fn security_and_limits_pages_name_existing_tests() {
     let mut tests = BTreeSet::new();
     all_tests(Path::new(ROOT), &mut tests);
-    for page in ["docs/security.md", "docs/limits.md"] {
-        let text = fs::read_to_string(Path::new(ROOT).join(page)).expect("the page");
+    let read = |page: &str| fs::read_to_string(Path::new(ROOT).join(page)).expect("the page");
+    let coverage = read(COVERAGE);
+    for (page, heading) in [
+        ("docs/security.md", "Attackers\n"),
+        ("docs/limits.md", "Limits\n"),
+    ] {
+        let text = read(page);
+        let table = coverage
+            .split("\n## ")
+            .find(|section| section.starts_with(heading))
+            .expect(heading);
         assert!(subjects(&text).len() > 5, "{page} has lost its tables");
-        assert_eq!(problems(&text, &tests), Vec::<String>::new(), "{page}");
+        assert_eq!(
+            problems(&text, table, &tests),
+            Vec::<String>::new(),
+            "{page} and {COVERAGE}"
+        );
     }
 }
 
@@ -110,21 +119,15 @@ fn missing_tests_and_rows_are_reported() {
     let source = "#[test]\n// why\n#[ignore]\nfn here() {}\nfn helper() {}\n#[tokio::test]\nasync fn there() {}\n";
     assert_eq!(tests_in(source), ["here", "there"]);
     let tests = BTreeSet::from(["here".to_owned()]);
-    let page = |row: &str| {
-        format!(
-            "| input | limit |\n| --- | --- |\n| body | 1 |\n{TESTS}\n| limit | tests |\n| --- | --- |\n{row}\n"
-        )
+    let page = "| input | limit |\n| --- | --- |\n| body | 1 |\n";
+    let count = |row: &str| {
+        let table = format!("| limit | tests |\n| --- | --- |\n{row}\n");
+        problems(page, &table, &tests).len()
     };
-    assert_eq!(
-        problems(&page("| body | `here` |"), &tests),
-        Vec::<String>::new()
-    );
-    assert_eq!(
-        problems(&page("| body | none |"), &tests),
-        Vec::<String>::new()
-    );
-    for row in ["| body | `helper` |", "| body | |", "| head | `here` |"] {
-        assert_eq!(problems(&page(row), &tests).len(), 1, "{row}");
+    for row in ["| body | `here` |", "| body | none |"] {
+        assert_eq!(count(row), 0, "{row}");
     }
-    assert_eq!(problems("| input | limit |\n", &tests).len(), 1);
+    for row in ["| body | `helper` |", "| body | |", "| head | `here` |", ""] {
+        assert_eq!(count(row), 1, "{row}");
+    }
 }
