@@ -171,7 +171,7 @@ fn render(index: &File, data: &serde_json::Value) -> Result<File, Error> {
     Ok(File::new(INDEX, page.into()))
 }
 
-/// What the template can show, with Consul's names. `DNSDomain`, `NodeName` and `Version` are this project's own.
+/// What the template can show, with Consul's names. `DNSDomain`, `NodeName`, `Release` and `Version` are this project's own.
 fn template_data(settings: &Settings, dashboards: &BTreeMap<String, String>) -> serde_json::Value {
     json!({
         "ACLsEnabled": settings.acl,
@@ -182,6 +182,7 @@ fn template_data(settings: &Settings, dashboards: &BTreeMap<String, String>) -> 
         "NodeName": settings.node_name,
         "PeeringEnabled": false,
         "PrimaryDatacenter": settings.primary_datacenter,
+        "Release": crate::AGENT_VERSION,
         "UIConfig": {
             "dashboard_url_templates": dashboards,
             "hcp_enabled": false,

@@ -322,6 +322,9 @@ pub(super) struct NodeInfoView<'a> {
     /// Only in a summary.
     #[serde(skip_serializing_if = "Option::is_none")]
     service_count: Option<usize>,
+    /// The own version of the node's agent, if it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) release: Option<String>,
 }
 
 impl<'a> NodeInfoView<'a> {
@@ -343,6 +346,7 @@ impl<'a> NodeInfoView<'a> {
             services: info.services.iter().map(|s| NodeService::of(s)).collect(),
             checks: checks(&info.checks),
             service_count: None,
+            release: None,
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures::future::ready;
 use hyper::StatusCode;
 use serde::Serialize;
+use uuid::Uuid;
 
 use super::catalog::{named, unexpected};
 use crate::http::blocking::Headers;
@@ -20,13 +21,15 @@ use agent_state::filter::schema;
 use agent_state::{Answer, CheckStatus, NodeInfo, Query};
 
 pub(crate) mod cluster;
+mod instances;
 mod problems;
 pub(crate) mod services;
 mod summary;
+pub(crate) mod syntax;
 pub(crate) mod topology;
 
 /// `GET /v1/internal/ui/nodes`: all nodes with their services and checks. With `?summary`, which Consul does not have,
-/// without those of services.
+/// without those of services. With `?release`, also ours, each agent has its own version as `Release`.
 pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
     let params = request.params;
     let parsed = ResultFilter::from_params(&params, &schema::NODE_INFO)
@@ -42,7 +45,7 @@ fn show_nodes<A: Api>(
     headers: Headers,
 ) -> ResponseFuture<'_> {
     let shown = infos(answer).map(|infos| {
-        let versions = versions(server);
+        let versions = Versions::of(server, &params);
         let response = match params.has("summary") {
             false => server.list(&params, filter, infos, move |info, out| {
                 out.push(&view(info, &versions))
@@ -80,7 +83,7 @@ fn show_node<A: Api>(
 ) -> ResponseFuture<'_> {
     let shown = infos(answer).map(|infos| {
         headers.add_to(match infos.first() {
-            Some(info) => server.json(&params, &view(info, &versions(server))),
+            Some(info) => server.json(&params, &view(info, &Versions::of(server, &params))),
             None => empty(StatusCode::NOT_FOUND),
         })
     });
@@ -94,22 +97,43 @@ fn infos(answer: Answer) -> Result<Vec<NodeInfo>, Error> {
     }
 }
 
-/// The versions of nodes by address, from gossip.
-fn versions<A: Api>(server: &Server<A>) -> BTreeMap<String, String> {
-    let (lan, wan) = (server.api().members(), server.api().wan_members());
-    let members = wan.iter().chain(&lan);
-    members
-        .filter_map(|member| {
-            // The tag is `VERSION:REVISION`.
-            let version = member.tags.get("build")?.split(':').next()?;
-            Some((member.addr.ip().to_string(), version.to_owned()))
-        })
-        .collect()
+/// The versions of agents, from gossip.
+#[derive(Default)]
+struct Versions {
+    /// The version of Consul that an agent is compatible with, by address.
+    compatible: BTreeMap<String, String>,
+    /// The agent's own version, by node id; empty for 0.2.0 and older. Only with `?release`.
+    releases: BTreeMap<Uuid, String>,
 }
 
-fn view<'a>(info: &'a NodeInfo, versions: &BTreeMap<String, String>) -> NodeInfoView<'a> {
-    let version = versions.get(&info.node.address);
-    NodeInfoView::of(info, version.map(String::as_str))
+impl Versions {
+    fn of<A: Api>(server: &Server<A>, params: &Params) -> Self {
+        let (lan, wan) = (server.api().members(), server.api().wan_members());
+        let mut versions = Self::default();
+        for member in wan.iter().chain(&lan) {
+            // The tag is `VERSION:REVISION`.
+            let build = member.tags.get("build");
+            if let Some(version) = build.and_then(|build| build.split(':').next()) {
+                let address = member.addr.ip().to_string();
+                versions.compatible.insert(address, version.to_owned());
+            }
+            if params.has("release") {
+                let release = member.tags.get("release").unwrap_or_default().to_owned();
+                versions.releases.insert(member.id, release);
+            }
+        }
+        versions
+    }
+}
+
+fn view<'a>(info: &'a NodeInfo, versions: &Versions) -> NodeInfoView<'a> {
+    let version = versions.compatible.get(&info.node.address);
+    let mut view = NodeInfoView::of(info, version.map(String::as_str));
+    view.release = info
+        .node
+        .id
+        .and_then(|id| versions.releases.get(&id).cloned());
+    view
 }
 
 /// `GET /v1/internal/ui/catalog-overview`: counts nodes, instances and checks by status.

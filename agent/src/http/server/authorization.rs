@@ -69,6 +69,7 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
         )
         | Route::Txn => CheckedByServer,
         Route::Ui(Ui::Overview | Ui::Cluster) => Agent(Resource::Operator, Read),
+        Route::Ui(Ui::Syntax) => CheckedByHandler,
         // A snapshot holds every key and every token. Checked before a body of any size is read.
         Route::Snapshot => Agent(Resource::Acl, Write),
         // Clients must find the leader before they can do anything else.

@@ -257,6 +257,7 @@ impl<A: Api> Server<A> {
             Ui::Services => ui::services::services(self, request),
             Ui::Overview => ui::overview(self, request),
             Ui::Cluster => boxed!(ui::cluster::cluster(self, &request).await),
+            Ui::Syntax => boxed!(ui::syntax::syntax(self, request, rest).await),
             Ui::Topology => ui::topology::topology(self, request, rest),
             Ui::GatewayServices => ui::topology::gateway_services(self, request, rest),
             Ui::GatewayIntentions => ui::topology::gateway_intentions(self, request, rest),

@@ -214,6 +214,7 @@ pub(crate) enum Ui {
     Topology,
     GatewayServices,
     GatewayIntentions,
+    Syntax,
 }
 
 /// `/v1/event`.
@@ -386,6 +387,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     endpoint("/v1/agent/token/", PUT, Route::Tokens(Tokens::SetAgentToken)),
     // Not in Consul: for the overview of this project's web interface.
     endpoint("/v1/internal/ui/cluster", GET, Route::Ui(Ui::Cluster)),
+    endpoint("/v1/internal/ui/syntax/", POST, Route::Ui(Ui::Syntax)),
 ];
 
 const fn endpoint(

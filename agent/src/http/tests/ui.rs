@@ -151,6 +151,64 @@ async fn services_are_summarized() {
 }
 
 #[tokio::test]
+async fn with_health_a_filter_selects_services_and_instances_are_counted() {
+    let bench = TestServer::new();
+    bench.fill().await;
+    let counts = |passing: usize, warning: usize, critical: usize, maintenance: usize| json!({"Passing": passing, "Warning": warning, "Critical": critical, "Maintenance": maintenance});
+    let path = "/v1/internal/ui/services?health";
+    let all = bench.get(path).await.json();
+    // The warning is that of the sidecar proxy.
+    assert_eq!(all[0]["Instances"], counts(0, 1, 1, 0));
+    let filtered = format!("{path}&filter=Node.Node==one+and+Service.Service==web");
+    assert_eq!(bench.get(&filtered).await.json(), json!([all[0]]));
+
+    // A sidecar proxy counts for its own instance alone.
+    for id in ["db-1", "db-2"] {
+        let body =
+            json!({"Node": "four", "Address": "10.0.0.4", "Service": {"Service": "db", "ID": id}});
+        bench.put("/v1/catalog/register", body.to_string()).await;
+    }
+    let proxy = json!({"DestinationServiceName": "db", "DestinationServiceID": "db-2"});
+    let proxy = json!({"Kind": "connect-proxy", "Service": "db-proxy", "Port": 1, "Proxy": proxy});
+    bench.add("four", proxy, "critical").await;
+    let db = async || bench.get(path).await.json()[0]["Instances"].clone();
+    assert_eq!(db().await, counts(1, 0, 1, 0));
+    let check =
+        json!({"CheckID": "_node_maintenance", "Name": "Maintenance", "Status": "critical"});
+    let body = json!({"Node": "four", "Address": "10.0.0.4", "Check": check});
+    bench.put("/v1/catalog/register", body.to_string()).await;
+    assert_eq!(db().await, counts(0, 0, 2, 2));
+}
+
+#[tokio::test]
+async fn syntax_errors_have_line_and_column() {
+    let bench = TestServer::new();
+    let check = async |format: &str, text: &[u8]| {
+        let path = format!("/v1/internal/ui/syntax/a/b?format={format}");
+        bench.send("POST", &path, text).await
+    };
+    for (format, text, place) in [
+        ("hcl", "", None),
+        ("hcl", "\u{feff}a \"b\" { c = [1] }", None),
+        ("hcl", "a = 1\nb = text", Some((2, 5))),
+        ("yaml", "", None),
+        ("yaml", "a: &x {a: a}\nb: [a, a, {a: *x}]\n---\na: 1", None),
+        ("yaml", "a: {b: 1}\nc: 2\na: 3", Some((3, 1))),
+        ("yaml", "a: 1\nb: *unknown", Some((2, 4))),
+    ] {
+        let error = check(format, text.as_bytes()).await.json();
+        let found = error["Line"].as_u64().zip(error["Column"].as_u64());
+        assert_eq!(found, place, "{text}: {error}");
+    }
+    let deep = check("yaml", "[".repeat(10_000).as_bytes()).await.json();
+    assert_eq!(deep["Line"], 1);
+    let unknown = check("toml", b"").await;
+    unknown.is(400, "Set ?format= to hcl or yaml");
+    let binary = check("hcl", &[255]).await;
+    binary.is(400, "The value is not UTF-8 text");
+}
+
+#[tokio::test]
 async fn gateways_count_their_services() {
     let bench = TestServer::new();
     bench.fill().await;

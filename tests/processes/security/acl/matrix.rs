@@ -103,6 +103,7 @@ const ROWS: &[Row] = &[
     ("/v1/internal/ui/services", "GET", "", "", Any),
     ("/v1/internal/ui/catalog-overview", "GET", "", "", Read),
     ("/v1/internal/ui/cluster", "GET", "", "", Read),
+    ("/v1/internal/ui/syntax/", "POST", "a?format=hcl", "a = 1", Write),
     ("/v1/internal/ui/service-topology/", "GET", "web?kind=", "", Read),
     ("/v1/internal/ui/gateway-services-nodes/", "GET", "gate", "", Read),
     ("/v1/internal/ui/gateway-intentions/", "GET", "gate", "", Read),

@@ -11,6 +11,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
 use super::infos;
+use super::instances::InstanceCounts;
 use super::summary::{Summary, summaries};
 use crate::http::blocking::{Read, read_now};
 use crate::http::endpoints::catalog::unexpected;
@@ -93,7 +94,10 @@ fn summaries_of(store: &Store, name: &str) -> Vec<SharedSummary> {
     own.map(|summary| Arc::new(summary.into_owned())).collect()
 }
 
-/// The filter applies to instances.
+/// As in Consul, a summary covers only the instances that match the filter.
+///
+/// With `?health`, which Consul does not have, the filter selects the services that have a matching instance, each summary
+/// covers the whole service, and `Instances` counts its instances by health.
 pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
     let params = request.params;
     Box::pin(async move {
@@ -112,7 +116,11 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
                 memory = Some(server.memory().reserve(found.bytes(&query)).await);
                 let reply = found.reply(&query).await;
                 headers = headers.filtered(server, reply.filtered);
-                summaries_of_nodes(&infos(reply.answer)?, &filter)
+                let nodes = infos(reply.answer)?;
+                match params.has("health") {
+                    true => whole_summaries(&nodes, &filter),
+                    false => summaries_of_nodes(&nodes, &filter),
+                }
             }
         };
         let response = with_gateways(server, &params, services).await?;
@@ -129,6 +137,20 @@ fn summaries_of_nodes(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSu
         instances.filter(|one| filter.matches_all() || filter.matches(&HealthView::of(one)));
     let instances: Vec<_> = instances.collect();
     let all = summaries(instances.iter()).into_values();
+    all.map(|summary| Arc::new(summary.into_owned())).collect()
+}
+
+/// The summaries over all instances, of the services that have an instance which matches the filter.
+fn whole_summaries(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSummary> {
+    let instances: Vec<_> = nodes.iter().flat_map(instances).collect();
+    let mut all = summaries(instances.iter());
+    if !filter.matches_all() {
+        let matching = instances.iter();
+        let matching = matching.filter(|one| filter.matches(&HealthView::of(one)));
+        let names: BTreeSet<&str> = matching.map(|one| one.service.service.as_str()).collect();
+        all.retain(|name, _| names.contains(name));
+    }
+    let all = all.into_values();
     all.map(|summary| Arc::new(summary.into_owned())).collect()
 }
 
@@ -155,6 +177,7 @@ async fn with_gateways<A: Api>(
             .associated_service_count = linked.len();
         behind_gateway.extend(linked.into_iter().map(|one| one.service));
     }
+    let with_health = params.has("health");
     Ok(server.list(
         params,
         ResultFilter::default(),
@@ -162,6 +185,7 @@ async fn with_gateways<A: Api>(
         move |summary, out| {
             out.push(&ServiceEntry {
                 summary,
+                instances: with_health.then_some(summary.instances),
                 connected_with_proxy: summary.has_proxy,
                 connected_with_gateway: summary.instance_count > 0
                     && behind_gateway.contains(&*summary.name),
@@ -176,6 +200,8 @@ async fn with_gateways<A: Api>(
 struct ServiceEntry<'a> {
     #[serde(flatten)]
     summary: &'a Summary<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    instances: Option<InstanceCounts>,
     connected_with_proxy: bool,
     connected_with_gateway: bool,
 }

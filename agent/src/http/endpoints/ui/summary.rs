@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Serialize, Serializer};
 
+use super::instances::{InstanceCounter, InstanceCounts};
 use agent_state::entries::intentions::EXTERNAL_SOURCE;
 use agent_state::topology::{self, CONNECT_PROXY};
 use agent_state::{CheckStatus, ServiceHealth};
@@ -36,6 +37,11 @@ pub(super) struct Summary<'a> {
     /// The checks that are already counted, by node and id.
     #[serde(skip)]
     checks: BTreeSet<(&'a str, &'a str)>,
+    #[serde(skip)]
+    counter: InstanceCounter<'a>,
+    /// Set by `into_owned`.
+    #[serde(skip)]
+    pub(super) instances: InstanceCounts,
 }
 
 #[derive(Clone, Default, Serialize)]
@@ -87,6 +93,8 @@ impl<'a> Summary<'a> {
             connect_native: self.connect_native,
             has_proxy: self.has_proxy,
             checks: BTreeSet::new(),
+            counter: InstanceCounter::default(),
+            instances: self.counter.counts(),
         }
     }
 
@@ -109,6 +117,7 @@ impl<'a> Summary<'a> {
         self.datacenter = instance.node.datacenter.as_str().into();
         self.nodes.insert(instance.node.node.as_str().into());
         self.instance_count += 1;
+        self.counter.add(instance);
         self.connect_native |= service.mesh.as_ref().is_some_and(|mesh| mesh.native);
         self.tags.extend(service.tags.iter().map(Cow::from));
         let source = service.meta.get(EXTERNAL_SOURCE).map(String::as_str);
@@ -119,7 +128,10 @@ impl<'a> Summary<'a> {
 
     /// Adds an instance of the service's proxy. The service is transparent only if all proxies are.
     fn add_proxy(&mut self, instance: &'a ServiceHealth) {
-        let transparent = topology::is_transparent(&topology::proxy(&instance.service));
+        let proxy = topology::proxy(&instance.service);
+        let instance_id = proxy["DestinationServiceID"].as_str().unwrap_or_default();
+        self.counter.add_proxy(instance, instance_id);
+        let transparent = topology::is_transparent(&proxy);
         self.transparent_proxy = transparent && (self.transparent_proxy || !self.has_proxy);
         self.has_proxy = true;
         self.add_checks(instance);
