@@ -5,13 +5,13 @@ use super::Status::{Differs, Missing, Ours, Same};
 pub(super) const GENERAL: &[&str] = &[
     "Paths, methods, status codes, headers, bodies and error texts are those of a Consul 1.19 agent, but for the [details](#details) below. What [newer versions](#consul-by-version) add is there as well, with few exceptions.",
     "A client answers `?cached` from its [agent cache](sizing.md#client-agents). A server answers it from its own state, always with `X-Cache: HIT`, and applies `Cache-Control` to every endpoint.",
-    "`-ui` serves this project's own [web interface](web-interface.md) instead of Consul's, and `-ui-dir` the files of a folder, such as those of Consul's. Unknown paths below `assets/` are answered with 404 (Consul: the page).",
-    "A `POST` like that of a form is refused with 403 if a [web page of another origin](security.md#who-can-attack-from-where) sends it.",
+    "`-ui` serves consulcluster's own [web interface](web-interface.md) instead of Consul's, and `-ui-dir` the files of a directory, such as those of Consul's. Unknown paths below `assets/` are answered with 404 (Consul: the page).",
+    "A `POST` like that of a form is refused with 403 if a [web page of another origin](security.md#threat-model) sends it.",
     "Requests beyond a [limit](limits.md) are refused at once with 429 or 503 and `Retry-After`.",
     "`limits.request_limits` and `limits.rpc_rate` refuse requests with Consul's codes and texts. Consul's agents then retry for up to 7 s; these do not.",
     "The Enterprise parameters `ns` and `partition` are refused, and `segment` has no effect.",
     "`retry_join` takes `provider=k8s`, which finds pods with the service account of the agent's own pod. Other providers are refused: use addresses, or a DNS name that leads to the servers.",
-    "`retry_join` goes on while only the agent itself answers. For Consul, reaching its own address is a join.",
+    "`retry_join` keeps retrying while only the agent itself responds. For Consul, reaching its own address is a join.",
     "Names of nodes, services and config entries with line ends, tabs or other characters that are not printable are refused. Consul stores them, but no request path can contain them.",
 ];
 
@@ -21,7 +21,7 @@ pub(super) const DETAILS: &[&str] = &[
     "Only compressed responses have the header `Vary`.",
     "Empty lists and maps are `[]` and `{}`, where Consul sometimes has `null`.",
     "Some fields without a value are left out or empty, where Consul shows a default.",
-    "Errors about malformed bodies, filters, patterns and rules have this program's words.",
+    "Errors about malformed bodies, filters, patterns and rules are worded differently.",
     "Some invalid requests are answered with another error status, mostly 400 instead of 500.",
     "Unknown fields in bodies are refused with 400, but ignored if their value is empty: Go's client sends those of newer versions. Sessions, discovery chains, authorization queries and OIDC callbacks ignore all.",
     "Durations of ACL tokens and auth methods can be numbers of nanoseconds. Less than a millisecond is refused, because seconds were probably meant.",
@@ -43,7 +43,7 @@ pub(super) const DETAILS: &[&str] = &[
     "A service has a virtual IP once it has a proxy, a native instance, a chain or a terminating gateway. In Consul, `service-defaults` or an intention is enough, and other addresses are given.",
     "The virtual IPs behind a terminating gateway are in answers about services, and not in those about its node.",
     "Gateways and routes have no conditions in `Status`, because there is no control plane for Envoy.",
-    "The gossip tags of members describe this program's protocol.",
+    "The gossip tags of members describe consulcluster's protocol.",
 ];
 
 const fn same(method: &'static str, path: &'static str, by: &'static str) -> Row {
@@ -178,8 +178,8 @@ pub(super) const ROWS: &[Row] = &[
     same("GET", "/v1/session/list", "go"),
     same("GET", "/v1/session/node/", "go"),
     same("PUT", "/v1/session/renew/", "go python node"),
-    differs("GET", "/v1/snapshot", "go curl", "[this project's format](backup.md#snapshot-formats), which Consul cannot restore; in Consul's container for requests with a `User-Agent`"),
-    differs("PUT", "/v1/snapshot", "go curl", "accepts snapshots of this project and of Consul; the answer to one of Consul names what has no place here; all rows get the index of the restore"),
+    differs("GET", "/v1/snapshot", "go curl", "[consulcluster's format](backup.md#snapshot-formats), which Consul cannot restore; in Consul's container for requests with a `User-Agent`"),
+    differs("PUT", "/v1/snapshot", "go curl", "accepts snapshots of consulcluster and of Consul; for the latter, the response lists what was left out; all rows get the index of the restore"),
     same("GET", "/v1/status/leader", "go python node"),
     same("GET", "/v1/status/peers", "go python node curl"),
     same("PUT", "/v1/txn", "go python node curl"),

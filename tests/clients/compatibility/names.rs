@@ -81,7 +81,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
 /// Small differences, which `make compare` finds. Its tables refer to these sentences by a part of them.
 const DETAILS: &[&str] = &[
     "Answers without records have the SOA record of the zone, with which resolvers cache them.",
-    "Questions are answered with records of their type only: no A for TXT, no PTR for A, and a CNAME for CNAME.",
+    "Queries are answered with records of their type only: no A for TXT, no PTR for A, and a CNAME for CNAME.",
     "Unknown names below `addr` and `virtual` do not exist (Consul: they have no records), and the domain itself exists.",
     "Unknown reverse names are refused if there is no recursor (Consul: SERVFAIL).",
 ];

@@ -46,12 +46,7 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         "an Enterprise feature",
     ),
     ("2.0", "names of ACL tokens, `TokenNameFormat`", Same, ""),
-    (
-        "2.0",
-        "expiry of certificate authorities in the API",
-        Same,
-        "",
-    ),
+    ("2.0", "expiry of CAs in the API", Same, ""),
     (
         "2.0",
         "certificate metrics",
