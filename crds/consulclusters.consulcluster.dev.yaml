@@ -675,6 +675,20 @@ spec:
                     nullable: true
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
+                  hostPath:
+                    description: |-
+                      Directory on the Kubernetes nodes in which the agents of `clientDaemonSet` keep their node ID,
+                      services and checks, under `NAMESPACE/NAME`. Default: none, so a new pod starts without them. The
+                      agents then run as user 0 without capabilities, and need the Pod Security level `privileged`.
+                    maxLength: 512
+                    nullable: true
+                    pattern: ^(/\.?[A-Za-z0-9_-][A-Za-z0-9._-]*)+/?$
+                    type: string
+                  hostPorts:
+                    description: |-
+                      Serve the HTTP API of the agents of `clientDaemonSet` on the address of their Kubernetes node:
+                      port 8501, and 8500 if HTTP is on. Default: false. Needs the Pod Security level `privileged`.
+                    type: boolean
                   resources:
                     description: CPU and memory requests and limits of each client agent.
                     nullable: true
@@ -711,6 +725,26 @@ spec:
                           x-kubernetes-int-or-string: true
                         description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
+                    type: object
+                  storage:
+                    description: |-
+                      Persistent volumes in which the pods of `clients` keep their node ID, services and checks.
+                      Default: none, so a new pod starts without them. Can only change while `clients` is 0.
+                    nullable: true
+                    properties:
+                      size:
+                        default: 1Gi
+                        description: 'Size of the volume of each client. Default: `1Gi`. Existing volumes keep their size.'
+                        nullable: true
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: clientPods.storage.size must be a quantity above 0, such as 1Gi
+                          rule: isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))
+                      storageClassName:
+                        description: 'StorageClass of the volumes. Default: the default class of the Kubernetes cluster.'
+                        maxLength: 253
+                        nullable: true
+                        type: string
                     type: object
                   topologySpreadConstraints:
                     description: |-
@@ -821,6 +855,9 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   advertise_addr:
                     description: Set by the operator; not allowed here.
+                    type: string
+                  advertise_addr_wan:
+                    description: Not allowed with `externalAccess`, which sets it.
                     type: string
                   bind_addr:
                     description: Set by the operator; not allowed here.
@@ -1008,6 +1045,77 @@ spec:
                   Store the data of a single server in an emptyDir volume, which is deleted with the pod.
                   Default: false. Only allowed with `servers: 1`. Cannot change.
                 type: boolean
+              externalAccess:
+                description: |-
+                  External addresses of the servers, for virtual machines and other datacenters that have no route
+                  to pod addresses. Default: none. A change restarts the agents one at a time.
+                nullable: true
+                properties:
+                  agents:
+                    default: true
+                    description: |-
+                      Whether external agents, for example on virtual machines, join this datacenter. Default: true.
+                      All its members then advertise external addresses: `clients` must be 0, and the agents of
+                      `clientDaemonSet` get a host port. With false, only servers of other datacenters connect.
+                    type: boolean
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      Annotations of the servers' Services, for example for an internal load balancer. Only for type
+                      `LoadBalancer`.
+                    type: object
+                  certificateNames:
+                    description: |-
+                      Additional DNS names and IP addresses in the servers' certificate, for HTTPS clients outside of
+                      the Kubernetes cluster. At most 16. Agents need none: they expect `server.DATACENTER.DOMAIN`.
+                      A new name replaces the certificates that the operator issues, without a restart.
+                    items:
+                      maxLength: 253
+                      pattern: ^(([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.)*[a-z]([-a-z0-9]{0,61}[a-z0-9])?|((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])\.){3}(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])|([0-9a-f]{0,4}:){2,7}[0-9a-f]{0,4})$
+                      type: string
+                    maxItems: 16
+                    type: array
+                  clientGossipPort:
+                    description: 'Host port on which the agents of `clientDaemonSet` gossip: 1024 to 65535. Default: 8303.'
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1024.0
+                    nullable: true
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: 'clientGossipPort must not be a port that agents already use (8300, 8301, 8302, 8500, 8501, 8600): choose another one, such as 8303'
+                      rule: '!(self in [8300, 8301, 8302, 8500, 8501, 8600])'
+                  loadBalancerClass:
+                    description: As `service.loadBalancerClass`.
+                    maxLength: 316
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: |-
+                      As `service.loadBalancerSourceRanges`. Include the ranges of pods and Kubernetes nodes: the
+                      servers reach each other through their load balancers, too.
+                    items:
+                      maxLength: 64
+                      type: string
+                    maxItems: 64
+                    type: array
+                  type:
+                    description: |-
+                      `HostPort`: each server has the ports 8300 to 8302 of its Kubernetes node, so it needs a node of
+                      its own and the Pod Security level `privileged`. `LoadBalancer`: each server has a Service
+                      `NAME-server-N`, whose load balancer must have an IP address and carry TCP and UDP.
+                    enum:
+                    - HostPort
+                    - LoadBalancer
+                    type: string
+                required:
+                - type
+                type: object
+                x-kubernetes-validations:
+                - message: 'annotations, loadBalancerClass and loadBalancerSourceRanges need type: LoadBalancer'
+                  rule: self.type == 'LoadBalancer' || !(has(self.annotations) || has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
               extraArgs:
                 description: |-
                   Additional command-line arguments of all agents, for example `-log-level=debug`. At most 32.
@@ -1896,6 +2004,18 @@ spec:
               rule: '!has(self.tls) || self.tls.mode != ''Secret'' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))'
             - message: restoreFrom needs a snapshot, or a destination and a file
               rule: '!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)'
+            - message: 'clientPods.hostPorts and clientPods.hostPath need clientDaemonSet: true; the pods of clients keep their data with clientPods.storage'
+              rule: '!has(self.clientPods) || !(has(self.clientPods.hostPath) || (has(self.clientPods.hostPorts) && self.clientPods.hostPorts)) || (has(self.clientDaemonSet) && self.clientDaemonSet)'
+            - message: 'clientPods.storage cannot change while there are clients, because the volumes of a StatefulSet cannot: set clients: 0 first'
+              rule: 'oldSelf.clients == 0 || ((has(self.clientPods) && has(self.clientPods.storage)) ? (has(oldSelf.clientPods) && has(oldSelf.clientPods.storage) && self.clientPods.storage == oldSelf.clientPods.storage) : !(has(oldSelf.clientPods) && has(oldSelf.clientPods.storage)))'
+            - message: 'externalAccess needs clients: 0, because every gossip member must reach every other and these pods have no external address: use clientDaemonSet, or set externalAccess.agents: false if only other datacenters connect'
+              rule: '!has(self.externalAccess) || !self.externalAccess.agents || self.clients == 0'
+            - message: 'networkPolicy would block the gossip of external agents: remove it and use a firewall, or set externalAccess.agents: false if only other datacenters connect'
+              rule: '!has(self.externalAccess) || !self.externalAccess.agents || !has(self.networkPolicy) || !self.networkPolicy'
+            - message: 'networkPolicy would block servers that still use their external addresses: change externalAccess first, and set networkPolicy when the cluster is Ready again'
+              rule: '!has(oldSelf.externalAccess) || !oldSelf.externalAccess.agents || !has(self.networkPolicy) || !self.networkPolicy'
+            - message: 'externalAccess sets the advertised addresses: remove advertise_addr and advertise_addr_wan from config and extraArgs'
+              rule: '!has(self.externalAccess) || ((!has(self.config) || !has(self.config.advertise_addr_wan)) && (!has(self.extraArgs) || self.extraArgs.all(a, !a.contains(''advertise_addr''))))'
             - message: 'bootstrap.from is only used when the cluster is created: it can be corrected or removed, but not added'
               rule: '!has(self.bootstrap) || !has(self.bootstrap.from) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.from))'
             - message: 'bootstrap.from is not allowed with restoreFrom: set only one of them'

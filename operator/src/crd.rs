@@ -8,7 +8,9 @@
 #![allow(unreachable_pub)]
 
 mod bootstrap;
+mod client_data;
 mod consul_objects;
+mod external_access;
 mod lenient;
 mod manifest;
 mod pods;
@@ -29,11 +31,13 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use bootstrap::TOKEN_KEY;
 pub use bootstrap::{Bootstrap, BootstrapSource, CopiedCatalog};
+pub use client_data::ClientStorage;
 pub use consul_objects::{
     ConsulACLPolicy, ConsulACLPolicySpec, ConsulACLRole, ConsulACLRoleSpec, ConsulACLToken,
     ConsulACLTokenSpec, ConsulConfigEntry, ConsulConfigEntrySpec, ConsulObjectStatus,
     DeletionPolicy, ManualChanges, NodeIdentity, ServiceIdentity,
 };
+pub use external_access::{ExternalAccess, ExternalAccessType};
 pub(crate) use lenient::read_lenient;
 pub use manifest::{ReadError, manifests, read};
 pub use pods::{
@@ -155,6 +159,12 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     validation = Rule::new("!has(self.tls) || (self.tls.mode == 'Secret') == has(self.tls.secretRef)").message("tls.secretRef is required with mode: Secret, and not allowed otherwise"),
     validation = Rule::new("!has(self.tls) || self.tls.mode != 'Secret' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))").message("tls.clientSecretRef is needed if there are client agents"),
     validation = Rule::new("!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)").message("restoreFrom needs a snapshot, or a destination and a file"),
+    validation = Rule::new(client_data::HOST_RULE).message(client_data::HOST_MESSAGE),
+    validation = Rule::new(client_data::STORAGE_RULE).message(client_data::STORAGE_MESSAGE),
+    validation = Rule::new(external_access::CLIENTS_RULE).message(external_access::CLIENTS_MESSAGE),
+    validation = Rule::new(external_access::POLICY_RULE).message(external_access::POLICY_MESSAGE),
+    validation = Rule::new(external_access::POLICY_CHANGE_RULE).message(external_access::POLICY_CHANGE_MESSAGE),
+    validation = Rule::new(external_access::ADVERTISE_RULE).message(external_access::ADVERTISE_MESSAGE),
     validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.from) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.from))").message("bootstrap.from is only used when the cluster is created: it can be corrected or removed, but not added"),
     validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.from) || !has(self.restoreFrom)").message("bootstrap.from is not allowed with restoreFrom: set only one of them")
 )]
@@ -207,6 +217,11 @@ pub struct ConsulClusterSpec {
     /// Service `NAME-dns`, through which the servers answer DNS on port 53. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<Dns>,
+
+    /// External addresses of the servers, for virtual machines and other datacenters that have no route
+    /// to pod addresses. Default: none. A change restarts the agents one at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_access: Option<ExternalAccess>,
 
     /// Container image of the agents, with a tag or a digest. Default: the image currently in use,
     /// or for a new cluster the operator's `--agent-image`.
@@ -460,7 +475,7 @@ fn config_schema(_: &mut SchemaGenerator) -> Schema {
         serde_json::json!({ "type": "array", "items": { "type": "string" }, "maxItems": 64 });
     let object =
         serde_json::json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
-    let named: serde_json::Map<_, _> = OPERATOR_KEYS
+    let mut named: serde_json::Map<_, _> = OPERATOR_KEYS
         .iter()
         .map(|key| {
             let mut schema = match *key {
@@ -479,6 +494,9 @@ fn config_schema(_: &mut SchemaGenerator) -> Schema {
             ((*key).to_owned(), schema)
         })
         .collect();
+    let text = "Not allowed with `externalAccess`, which sets it.";
+    let schema = serde_json::json!({ "type": "string", "description": text });
+    named.insert("advertise_addr_wan".to_owned(), schema);
     let absent: Vec<_> = OPERATOR_KEYS
         .iter()
         .map(|key| format!("!has(self.{key})"))

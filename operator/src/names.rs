@@ -87,6 +87,16 @@ pub(crate) fn server(cluster: &str) -> String {
     format!("{cluster}-server")
 }
 
+/// Name of the pod of a server, and of its own Service.
+pub(crate) fn server_pod(cluster: &str, ordinal: usize) -> String {
+    format!("{cluster}-server-{ordinal}")
+}
+
+/// Name of the ConfigMap with the addresses of the servers' load balancers.
+pub(crate) fn addresses(cluster: &str) -> String {
+    format!("{cluster}-addresses")
+}
+
 /// Name of the StatefulSet of the clients.
 pub(crate) fn client(cluster: &str) -> String {
     format!("{cluster}-client")

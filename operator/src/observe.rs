@@ -1,6 +1,7 @@
 //! The observed state of a cluster: processes or pods, data on disk, and the answers of the agents.
 //! Pure data that a driver fills in.
 
+mod addresses;
 mod answers;
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use agent_types::formats::Formats;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+pub use addresses::Addresses;
 pub(crate) use answers::live_settings;
 pub use answers::{Unreadable, answers, tls_files};
 
@@ -48,6 +50,9 @@ pub struct Observed {
     /// Whether the objects of the clients cannot be applied. The planner then ignores the clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub clients_refused: bool,
+    /// What is wrong with the addresses that the servers advertise.
+    #[serde(default, skip_serializing_if = "Addresses::are_current")]
+    pub addresses: Addresses,
 }
 
 /// Volumes that were copied or moved from another namespace or name.

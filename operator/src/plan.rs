@@ -11,6 +11,7 @@ mod cluster_state;
 mod data_copy;
 mod desired;
 mod explain;
+mod external_access;
 mod foreign_volumes;
 mod heal;
 mod health;
@@ -43,7 +44,7 @@ pub const MAX_SERVERS_DOWN: usize = 1;
 
 /// The stages in order of priority; the first one with a step wins. Stages that restore a cluster
 /// come before those that could weaken it, so no server is stopped while anything else is broken.
-const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 31] = [
+const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 32] = [
     hibernation::rest,
     foreign_volumes::decide,
     bootstrap::form,
@@ -53,6 +54,7 @@ const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 31] = [
     heal::dead,
     bootstrap::expand,
     image_check::start,
+    external_access::readdress,
     heal::second_bootstrap,
     heal::stale_peer,
     heal::join,
@@ -100,6 +102,7 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Step {
         .iter()
         .find_map(|stage| stage(&state))
         .unwrap_or(last);
+    let step = external_access::wait_for_address(&step, observed).unwrap_or(step);
     match step {
         // A reload stops nobody, so it need not wait for a healthy cluster: somebody may have changed
         // the log level to find out what is wrong.

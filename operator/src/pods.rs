@@ -75,6 +75,7 @@ pub(crate) fn template(cluster: &ConsulCluster, pod: Pod) -> Value {
         gossip: _,
         tls: _,
         acl: _,
+        external_access: _,
         // No settings of a pod.
         servers: _,
         clients: _,
@@ -140,6 +141,10 @@ pub(crate) fn template(cluster: &ConsulCluster, pod: Pod) -> Value {
                 resources,
                 affinity,
                 topology_spread_constraints,
+                // These decide the ports and volumes of each kind of client.
+                host_ports: _,
+                host_path: _,
+                storage: _,
             } = client_pods.clone().unwrap_or_default();
             set(&mut spec["containers"][0], "resources", resources);
             set(&mut spec, "affinity", affinity);

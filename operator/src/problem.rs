@@ -37,6 +37,8 @@ pub enum ProblemKind {
     ForeignObject,
     /// The API server refuses an object.
     Refused,
+    /// The load balancer of a server has no IP address.
+    NoAddress,
 }
 
 impl ProblemKind {
@@ -47,6 +49,7 @@ impl ProblemKind {
             ProblemKind::VolumeCannotShrink => "VolumeCannotShrink",
             ProblemKind::ForeignObject => "ForeignObject",
             ProblemKind::Refused => "Refused",
+            ProblemKind::NoAddress => "NoAddress",
         }
     }
 }
@@ -157,6 +160,30 @@ impl Problem {
             ),
             remedy: format!("delete it with: kubectl --namespace {namespace} delete pvc {claim}"),
             blocks: Blocks::Servers,
+        }
+    }
+
+    /// The Service of a server has no IP address, and perhaps this host name instead.
+    pub(crate) fn no_address(service: &str, host: Option<&str>, blocks: Blocks) -> Self {
+        let (message, remedy) = match host {
+            Some(host) => (
+                format!(
+                    "its load balancer has only the host name {}, and servers advertise IP addresses",
+                    one_line(host)
+                ),
+                "use externalAccess with type: HostPort",
+            ),
+            None => (
+                "its load balancer has no address yet".to_owned(),
+                "if that lasts, read the Events of the Service",
+            ),
+        };
+        Problem {
+            kind: ProblemKind::NoAddress,
+            object: format!("Service {service}"),
+            message,
+            remedy: remedy.to_owned(),
+            blocks,
         }
     }
 

@@ -30,8 +30,12 @@ pub(crate) use rebuild::rebuild;
 pub(crate) use stages::{Stages, next, wanted};
 pub(crate) use user_secrets::{Data, UserSecrets, names as user_secret_names};
 
+use crate::agent_config::{configurations, field};
 use crate::crd::{ConsulCluster, Stage};
 use crate::names;
+
+/// Name of the ACL policy with which agents answer DNS.
+pub(crate) const DNS_POLICY: &str = "consul-operator-dns";
 
 /// Current stages, as the driver read them from the cluster's Secret.
 pub(crate) fn stages(cluster: &ConsulCluster) -> Stages {
@@ -47,6 +51,22 @@ pub(crate) fn stages(cluster: &ConsulCluster) -> Stages {
 /// Whether agents serve HTTPS.
 pub(crate) fn has_https(cluster: &ConsulCluster) -> bool {
     stages(cluster).tls > Stage::Disabled
+}
+
+/// Whether the servers issue certificates to external agents (`auto_encrypt`). Without ACLs, anybody
+/// could request one.
+pub(crate) fn signs_client_certificates(cluster: &ConsulCluster) -> bool {
+    let spec = &cluster.spec;
+    let disables_ca = |config: &serde_json::Value| {
+        let enabled = field(config, "connect").and_then(|connect| field(connect, "enabled"));
+        enabled.is_some_and(|enabled| *enabled == false)
+    };
+    spec.external_access
+        .as_ref()
+        .is_some_and(|access| access.agents)
+        && has_https(cluster)
+        && stages(cluster).acl == Stage::Full
+        && !configurations(spec).iter().any(disables_ca)
 }
 
 /// Whether agents serve HTTP.

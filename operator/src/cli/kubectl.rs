@@ -3,7 +3,10 @@
 //! It uses the credentials of the user, not those of the operator, so it can do no more than the
 //! user can.
 
+mod access;
+mod dns;
 mod edit;
+mod join_config;
 mod read;
 mod report;
 mod status_text;
@@ -69,6 +72,13 @@ enum Command {
     },
     /// Open the web interface of a cluster in the browser
     Ui(ui::UiArgs),
+    /// Print the CoreDNS block that forwards the cluster's domain to its servers
+    Dns {
+        /// Name of the ConsulCluster; optional if the namespace has only one
+        cluster: Option<String>,
+    },
+    /// Print a script that configures an agent on a virtual machine to join the cluster
+    JoinConfig(join_config::JoinArgs),
     /// Collect objects, logs and API responses of the servers into a support bundle, without
     /// secrets
     Report(report::ReportArgs),
@@ -156,6 +166,8 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
             read::logs(&context, cluster.as_deref(), &options).await
         }
         Command::Ui(args) => ui::run(&context, &args).await,
+        Command::Dns { cluster } => dns::run(&context, cluster.as_deref()).await,
+        Command::JoinConfig(args) => join_config::run(&context, &args).await,
         Command::Report(args) => report::run(&context, &args).await,
         Command::Snapshot(args) => edit::snapshot(&context, &args).await,
         Command::Restart { cluster } => edit::restart(&context, cluster.as_deref()).await,

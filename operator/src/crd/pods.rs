@@ -8,7 +8,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{ConsulClusterSpec, Invalid};
+use super::{ClientStorage, ConsulClusterSpec, Invalid};
 use crate::names;
 
 /// An object of Kubernetes' own, as the user wrote it. Its schema only has the fields that a rule
@@ -70,6 +70,20 @@ pub struct ClientPods {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
+    /// Serve the HTTP API of the agents of `clientDaemonSet` on the address of their Kubernetes node:
+    /// port 8501, and 8500 if HTTP is on. Default: false. Needs the Pod Security level `privileged`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub host_ports: bool,
+    /// Directory on the Kubernetes nodes in which the agents of `clientDaemonSet` keep their node ID,
+    /// services and checks, under `NAMESPACE/NAME`. Default: none, so a new pod starts without them. The
+    /// agents then run as user 0 without capabilities, and need the Pod Security level `privileged`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512), regex(pattern = super::client_data::PATH_PATTERN))]
+    pub host_path: Option<String>,
+    /// Persistent volumes in which the pods of `clients` keep their node ID, services and checks.
+    /// Default: none, so a new pod starts without them. Can only change while `clients` is 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<ClientStorage>,
 }
 
 fn affinity(_: &mut SchemaGenerator) -> Schema {

@@ -23,6 +23,17 @@ pub struct Invalid {
     pub problem: String,
 }
 
+impl Invalid {
+    /// The message of the first rule that is broken.
+    pub(super) fn first(field: &'static str, rules: &[(bool, &str)]) -> Result<(), Invalid> {
+        let broken = rules.iter().find(|(is_broken, _)| *is_broken);
+        broken.map_or(Ok(()), |(_, message)| {
+            let problem = (*message).to_owned();
+            Err(Invalid { field, problem })
+        })
+    }
+}
+
 /// A warning about a valid spec.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
@@ -248,6 +259,8 @@ pub fn validate(cluster: &ConsulCluster) -> Result<(), Invalid> {
     }
     super::bootstrap::validate(spec)?;
     super::service::validate(spec)?;
+    super::client_data::validate(spec)?;
+    super::external_access::validate(spec)?;
     super::pods::validate(spec)
 }
 
@@ -315,6 +328,7 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         openshift,
         service,
         dns,
+        external_access,
         image,
         image_pull_policy,
         image_pull_secrets,
@@ -355,6 +369,7 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         ("spec.openshift", *openshift, pods),
         ("spec.service", service.is_some(), pods),
         ("spec.dns", dns.is_some(), pods),
+        ("spec.externalAccess", external_access.is_some(), pods),
         ("spec.image", image.is_some(), pods),
         ("spec.imagePullPolicy", image_pull_policy.is_some(), pods),
         (

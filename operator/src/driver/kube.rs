@@ -14,6 +14,7 @@ mod data_copy;
 mod diff;
 mod error;
 pub(crate) mod events;
+mod external_access;
 mod foreign_volumes;
 mod hibernation;
 mod image_check;
@@ -43,6 +44,7 @@ use kube::{Api, Client};
 use agents::{Agents, Target};
 pub(crate) use api_writes::{patch_params, post_params};
 pub use error::Error;
+pub(crate) use external_access::recorded_address;
 use objects::Kind;
 use observe::KubeObjects;
 use ownership::Ownership;
@@ -415,6 +417,7 @@ impl Driver for Kube {
 
     async fn observe(&mut self) -> Result<Observed, Error> {
         self.objects = self.read().await?;
+        self.objects.balancers = self.observe_balancers().await?;
         self.load_secrets().await?;
         let leader = self
             .cluster
@@ -443,12 +446,14 @@ impl Driver for Kube {
             self.objects.client_agents = self.daemon_pods().await?;
         }
         let now = Timestamp::now();
-        Ok(Observed {
+        let mut observed = Observed {
             foreign_volumes,
             ..self
                 .objects
                 .observed(&self.cluster, &self.desired, answers, now)
-        })
+        };
+        self.add_addresses(&mut observed);
+        Ok(observed)
     }
 
     async fn apply(&mut self, step: &Step) -> Result<(), Error> {

@@ -126,6 +126,7 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::Unsafe(_) => {
             "a server is only stopped while the others form a quorum of caught-up voters"
         }
+        Waiting::Address(_) => "a server advertises its external address from its start",
         Waiting::Backup(_) => "it needs the cluster until it is complete",
         Waiting::Copy { .. } => "the cluster is ready for applications when it has all the data",
         Waiting::Hibernation(_) => {

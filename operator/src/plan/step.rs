@@ -316,6 +316,8 @@ pub enum Waiting {
     },
     /// An agent was told to stop for `spec.hibernate` and is still running.
     Hibernation(String),
+    /// A server has no external address yet, for this reason.
+    Address(String),
 }
 
 /// Why the operator needs an administrator.
@@ -651,6 +653,7 @@ impl Display for Waiting {
                     false => write!(f, ": {problem}"),
                 }
             }
+            Waiting::Address(why) => f.write_str(why),
             Waiting::Hibernation(agent) => {
                 write!(f, "{agent} is stopping, as spec.hibernate requests")
             }

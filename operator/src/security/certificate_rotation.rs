@@ -44,6 +44,9 @@ pub(super) fn start(
             (None, None) if !issue::has_cluster_domain(cluster, &secrets.server.cert) => {
                 "spec.tls.clusterDomain changed"
             }
+            (None, None) if !issue::has_external_names(cluster, &secrets.server.cert) => {
+                "spec.externalAccess.certificateNames changed"
+            }
             (None, None) => return None,
         };
         (kept, why)

@@ -1,7 +1,7 @@
 //! Issues keys, certificates and tokens.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use agent_client::tls::issue::{self, Authority, Names, Pair};
@@ -125,11 +125,31 @@ pub(super) fn has_cluster_domain(cluster: &ConsulCluster, certificate: &str) -> 
     agent_client::tls::pem::has_dns_name(certificate, &wanted)
 }
 
+/// The addresses and the DNS names in `spec.externalAccess.certificateNames`.
+fn external_names(cluster: &ConsulCluster) -> (Vec<IpAddr>, Vec<String>) {
+    let access = cluster.spec.external_access.iter();
+    let names = access.flat_map(|access| &access.certificate_names);
+    let ips = names.clone().filter_map(|name| name.parse().ok());
+    let dns = names.filter(|name| name.parse::<IpAddr>().is_err() && !name.contains(':'));
+    (ips.collect(), dns.cloned().collect())
+}
+
+/// Whether a certificate of the servers has all of them.
+pub(super) fn has_external_names(cluster: &ConsulCluster, certificate: &str) -> bool {
+    let (ips, dns) = external_names(cluster);
+    let mut names = ips.iter().map(IpAddr::to_string).chain(dns);
+    names.all(|name| agent_client::tls::pem::has_dns_name(certificate, &name))
+}
+
 /// All servers share one certificate, and so do all clients, because pods come and go.
 fn certificate(cluster: &ConsulCluster, signer: &Pair, server: bool) -> Result<Pair, String> {
     let role_name = certificate_name(cluster, server);
     let mut dns = vec![role_name.clone(), "localhost".to_owned()];
+    let mut ips = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
     if server {
+        let external = external_names(cluster);
+        ips.extend(external.0);
+        dns.extend(external.1);
         let name = cluster.metadata.name.as_deref().unwrap_or_default();
         let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
         let (set, domain) = (names::server(name), cluster_domain(cluster));
@@ -146,7 +166,7 @@ fn certificate(cluster: &ConsulCluster, signer: &Pair, server: bool) -> Result<P
     let names = Names {
         common_name: role_name,
         dns,
-        ips: vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()],
+        ips,
         // Clients serve HTTPS, too.
         server: true,
     };

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::attempts::Attempts;
 use super::diff::holds;
+use super::external_access::Balancers;
 use super::objects::{self, Kind, Object, replica_count};
 use super::steady_check::Versions;
 use super::volumes::{self, RefusedGrowth, VolumeSizes};
@@ -43,6 +44,7 @@ pub struct SupportState {
     volumes: VolumeSizes,
     /// Whether the servers are stopped by `spec.hibernate`, or are starting again after it.
     hibernated: bool,
+    balancers: Balancers,
 }
 
 /// An existing supporting object.
@@ -84,6 +86,7 @@ impl Kube {
             daemon_follows: !self.cluster.spec.client_daemon_set || self.servers_are_updated(),
             volumes: self.objects.volume_sizes(&self.name),
             hibernated: observed.hibernation.is_some(),
+            balancers: self.objects.balancers.clone(),
         }
     }
 
@@ -120,7 +123,9 @@ impl Kube {
         attempts.note(self.follow_retention().await)?;
         let live = self.live().await?;
         let find = |kind: Kind, name: &str| live.get(&kind)?.as_ref().ok()?.get(name);
-        for mut object in objects::base(&self.cluster, wanted.evictable) {
+        let mut all = objects::base(&self.cluster, wanted.evictable);
+        all.extend(wanted.balancers.objects(&self.cluster));
+        for mut object in all {
             let found = find(object.kind, object.name());
             if let (Some(found), true) = (found, wanted.hibernated) {
                 objects::keep_config(&mut object, &found.value);
@@ -159,7 +164,9 @@ impl Kube {
             let result = self.apply_support_object(&daemon, &live, wanted.whole);
             attempts.note(result.await)?;
         }
-        for (kind, name) in objects::unwanted(&self.cluster) {
+        let mut unwanted = objects::unwanted(&self.cluster);
+        unwanted.extend(wanted.balancers.unwanted(&self.name));
+        for (kind, name) in unwanted {
             let found = find(kind, &name).map(|found| &found.metadata);
             if let Some(found) =
                 found.filter(|found| ownership::is_controlled(found, &self.cluster))
@@ -175,6 +182,7 @@ impl Kube {
         }
         let mut problems = self.grow_volumes(&mut attempts).await?;
         problems.extend(attempts.finish()?);
+        problems.extend_from_slice(wanted.balancers.problems());
         Ok(problems)
     }
 
@@ -300,6 +308,7 @@ impl Kube {
             return Ok(Vec::new());
         }
         let image = self.image()?;
+        self.delete_clients_with_other_claims(&image).await?;
         let mut wanted: Vec<(Object, &StatefulSet)> = Vec::new();
         if let Some(set) = self
             .objects
@@ -348,6 +357,21 @@ impl Kube {
             *place = Some(set);
         }
         attempts.finish()
+    }
+
+    /// Deletes the StatefulSet of the clients if `spec.clientPods.storage` has changed, which it only
+    /// does while there are no clients. A step creates it again.
+    async fn delete_clients_with_other_claims(&mut self, image: &str) -> Result<(), Error> {
+        let Some(set) = &self.objects.clients else {
+            return Ok(());
+        };
+        let (wanted, _) = objects::client_set(&self.cluster, image, None);
+        if objects::has_other_claims(set, &wanted) {
+            let (uid, policy) = (set.metadata.uid.as_ref(), PropagationPolicy::Background);
+            self.delete(wanted.kind, wanted.name(), uid, policy).await?;
+            self.objects.clients = None;
+        }
+        Ok(())
     }
 
     /// Enlarges the volumes that are smaller than the spec asks for.

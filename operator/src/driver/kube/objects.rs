@@ -2,7 +2,9 @@
 //! the resource and the arguments, not on the time or the version of the operator, so a new
 //! operator restarts nothing.
 
+mod client_data;
 mod data_copy;
+mod external_access;
 mod image_check;
 mod pod_template;
 mod revision;
@@ -15,7 +17,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ApiResource;
 use serde_json::{Value, json};
 
+pub(super) use client_data::has_other_claims;
 pub(super) use data_copy::data_copy;
+pub(super) use external_access::{Pools, addresses, advertising, server_service};
 pub(super) use image_check::image_check;
 pub(super) use secrets::{agent_secrets, cluster_secrets};
 pub(super) use support::{base, config, first_claim, keep_config, permit, unwanted};
@@ -138,6 +142,7 @@ impl Kind {
     pub(super) fn blocks(self, name: &str, cluster: &str) -> Blocks {
         match self {
             Kind::ConfigMap if name == names::permit(cluster) => Blocks::Servers,
+            Kind::ConfigMap if name == names::addresses(cluster) => Blocks::Servers,
             Kind::ConfigMap => Blocks::AllAgents,
             Kind::Secret if name == names::agent_secrets(cluster, true) => Blocks::Servers,
             Kind::Secret if name == names::agent_secrets(cluster, false) => Blocks::Clients,

@@ -6,6 +6,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::Timestamp;
 
+use super::external_access::Balancers;
 use super::objects::replica_count;
 use super::{names, pod_status, resize};
 use crate::crd::{ConsulCluster, ConsulClusterSpec, Copied};
@@ -68,6 +69,8 @@ pub(super) struct KubeObjects {
     pub mount_refusals: BTreeMap<String, String>,
     /// When the agents' configuration last changed. Only read if an agent has ended.
     pub config_changed: Option<Timestamp>,
+    /// Load balancers of the servers.
+    pub balancers: Balancers,
 }
 
 /// State of the bootstrap as recorded in the status.

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
-use k8s_openapi::api::core::v1::{ConfigMap, Event, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
 use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
 
 use super::objects::{Kind, replica_count};
 use super::observe::{self, KubeObjects};
@@ -95,11 +95,18 @@ impl Kube {
         let pods = pods.items.into_iter();
         let (checks, pods): (Vec<Pod>, Vec<Pod>) = pods.partition(image_check::is_check);
         let (copies, pods) = pods.into_iter().partition(data_copy::is_copy);
+        let mut claims = claims.items;
+        claims.retain(|claim: &PersistentVolumeClaim| {
+            claim
+                .labels()
+                .get(names::ROLE)
+                .is_none_or(|role| role != "client")
+        });
         let mut found = KubeObjects {
             pods,
             checks,
             copies,
-            claims: claims.items,
+            claims,
             ..KubeObjects::default()
         };
         for set in sets.items {

@@ -4,14 +4,14 @@ use serde_json::{Value, json};
 
 use super::revision::Revision;
 use super::support::{self, permit_of};
-use super::{names, own_name};
+use super::{client_data, external_access, names, own_name};
 use crate::crd::ConsulCluster;
 use crate::pods::{self, Pod, PodKind};
 use crate::security;
 use crate::security::agent_files::{self, HTTPS_PORT};
 
 /// Mount path of the data volume.
-const DATA: &str = "/consul/data";
+pub(super) const DATA: &str = "/consul/data";
 /// Mount path of the configuration.
 const CONFIG: &str = "/consul/config";
 
@@ -97,10 +97,13 @@ pub(super) fn unnamed(cluster: &ConsulCluster, image: &str, what: PodRole) -> Va
         container: container(cluster, image, what),
         volumes,
     };
-    pods::template(cluster, pod)
+    let mut template = pods::template(cluster, pod);
+    client_data::add_to_template(&mut template, cluster, what);
+    external_access::add_to_template(&mut template, cluster, what);
+    template
 }
 
-fn push(list: &mut Value, item: Value) {
+pub(super) fn push(list: &mut Value, item: Value) {
     if let Some(list) = list.as_array_mut() {
         list.push(item);
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
+use super::pod_template::push;
 use super::services;
 use super::workloads::claim_spec;
 use super::{Kind, Object, names, own_name};
@@ -205,8 +206,8 @@ fn budget(cluster: &ConsulCluster, evictable: u32) -> Object {
 }
 
 /// Allows Raft and LAN gossip from agents of this cluster, WAN gossip between its servers, and HTTP
-/// from everywhere, and DNS too if there is a Service for it. Servers of another datacenter need an
-/// additional policy.
+/// from everywhere, and DNS too if there is a Service for it. With `spec.externalAccess`, servers of
+/// other datacenters connect from addresses that are not known here.
 fn policy(cluster: &ConsulCluster) -> Object {
     let kind = Kind::NetworkPolicy;
     let name = own_name(cluster);
@@ -236,6 +237,11 @@ fn policy(cluster: &ConsulCluster) -> Object {
             },
         ],
     });
+    if cluster.spec.external_access.is_some() {
+        let ports = [(8300, "TCP"), (8302, "TCP"), (8302, "UDP")];
+        let ports = ports.map(|(port, protocol)| json!({"port": port, "protocol": protocol}));
+        push(&mut value["spec"]["ingress"], json!({"ports": ports}));
+    }
     if let (Some(_), Some(rules)) = (
         cluster.spec.dns_service(),
         value["spec"]["ingress"].as_array_mut(),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::pod_template::{PodRole, template};
 use super::revision::Live;
-use super::{Kind, Object, names, own_name};
+use super::{Kind, Object, client_data, names, own_name};
 use crate::crd::{ConsulCluster, Retention, Storage};
 
 /// The StatefulSet that forms the cluster: one server with `-bootstrap`. Only created, never
@@ -138,6 +138,7 @@ pub(crate) fn client_set(
         "podManagementPolicy": "Parallel",
         "revisionHistoryLimit": 0,
     });
+    client_data::add_claims(&mut value, cluster);
     let revision = revision.label(&mut value, live.and_then(live_set));
     (Object { kind, value }, revision)
 }

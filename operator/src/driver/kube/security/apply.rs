@@ -20,7 +20,7 @@ const POLICIES: [(&str, &str, &str); 2] = [
         "node_prefix \"\" { policy = \"write\" }\nservice_prefix \"\" { policy = \"read\" }",
     ),
     (
-        "consul-operator-dns",
+        security::DNS_POLICY,
         "Agents of this cluster answer DNS",
         "node_prefix \"\" { policy = \"read\" }\nservice_prefix \"\" { policy = \"read\" }\nquery_prefix \"\" { policy = \"read\" }",
     ),

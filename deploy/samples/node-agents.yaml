@@ -1,0 +1,13 @@
+# A client agent on every Kubernetes node, which applications reach at the node's address and which keeps
+# their services when its pod is replaced. The namespace needs the Pod Security level `privileged`.
+apiVersion: consulcluster.dev/v1alpha1
+kind: ConsulCluster
+metadata:
+  name: node-agents
+spec:
+  servers: 3
+  clientDaemonSet: true
+  clientPods:
+    hostPorts: true
+    hostPath: /var/lib/consulcluster
+  dns: {}

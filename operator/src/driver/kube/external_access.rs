@@ -1,0 +1,222 @@
+//! Observes the external addresses of the servers, and keeps the Services that they advertise.
+//!
+//! A Service stays as long as a pod or the pod template uses its address, whatever the spec says: servers
+//! reach each other there.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use k8s_openapi::api::core::v1::{ConfigMap, LoadBalancerIngress, PodSpec, Service};
+use kube::ResourceExt as _;
+use kube::api::ListParams;
+use serde_json::{Value, json};
+
+use super::objects::{self, Kind, Object, Pools, replica_count};
+use super::observe::KubeObjects;
+use super::{Error, Kube, names};
+use crate::crd::{ConsulCluster, ExternalAccess};
+use crate::observe::{Addresses, Observed, Process};
+use crate::plan::MAX_SERVERS;
+use crate::problem::{Blocks, Problem};
+
+type Data = BTreeMap<String, String>;
+
+/// The load balancers of the servers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Balancers {
+    /// Ordinals of the servers that need their Service.
+    needed: Vec<usize>,
+    /// Whether a server advertises one in its own datacenter, or is going to.
+    has_lan: bool,
+    /// Wanted data of the ConfigMap.
+    data: Data,
+    /// Services without an address.
+    problems: Vec<Problem>,
+}
+
+/// Key in the ConfigMap with the UID of a pod that was started with a former address.
+fn former_pod_key(ordinal: usize) -> String {
+    format!("former-pod-{ordinal}")
+}
+
+fn ingress(service: &Service) -> impl Iterator<Item = &LoadBalancerIngress> {
+    let status = service.status.as_ref();
+    let list = status.and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
+    list.into_iter().flatten()
+}
+
+/// The address that a server advertises according to the data of the ConfigMap.
+pub(crate) fn recorded_address(data: &Data, ordinal: usize) -> Option<IpAddr> {
+    let pools = Pools::LanAndWan;
+    let file: Value = serde_json::from_str(data.get(&pools.file(ordinal))?).ok()?;
+    file[pools.key()].as_str()?.parse().ok()
+}
+
+fn template(objects: &KubeObjects) -> Option<&PodSpec> {
+    objects
+        .servers
+        .as_ref()?
+        .spec
+        .as_ref()?
+        .template
+        .spec
+        .as_ref()
+}
+
+impl Balancers {
+    /// Decides from the cluster's Services and the present data of the ConfigMap. Pure.
+    fn new(
+        cluster: &ConsulCluster,
+        objects: &KubeObjects,
+        services: &[Service],
+        recorded: &Data,
+    ) -> Self {
+        let name = cluster.name_any();
+        let access = cluster.spec.external_access.as_ref();
+        let wanted = access.filter(|access| access.service().is_some());
+        let wanted = wanted.map(Pools::of);
+        let in_template = Pools::of_pod(template(objects));
+        let replicas = objects.servers.as_ref().map_or(0, replica_count);
+        let stopped = objects.hibernation().map_or(0, |record| record.servers);
+        let servers = usize::try_from(cluster.spec.servers).unwrap_or(0);
+        let mut found = Balancers::default();
+        for ordinal in 0..MAX_SERVERS {
+            let pod = objects.pod(&names::server(&name), ordinal);
+            let in_pod = pod.and_then(|pod| Pools::of_pod(pod.spec.as_ref()));
+            let exists = ordinal < replicas.max(stopped);
+            let users = [
+                wanted.filter(|_| ordinal < servers || exists),
+                in_template.filter(|_| exists),
+                in_pod,
+            ];
+            if users == [None; 3] {
+                continue;
+            }
+            found.needed.push(ordinal);
+            found.has_lan |= users.contains(&Some(Pools::LanAndWan));
+            if wanted.is_some() {
+                let service_name = names::server_pod(&name, ordinal);
+                let service = services.iter().find(|one| one.name_any() == service_name);
+                let user = pod.filter(|_| in_pod.is_some()).and_then(|pod| pod.uid());
+                found.add(ordinal, service_name, service, recorded, user);
+            }
+        }
+        found
+    }
+
+    /// Adds the address of a server. `user` is the UID of its pod, if that advertises the recorded one.
+    fn add(
+        &mut self,
+        ordinal: usize,
+        name: String,
+        service: Option<&Service>,
+        recorded: &Data,
+        user: Option<String>,
+    ) {
+        let entries = || service.into_iter().flat_map(ingress);
+        let assigned: Vec<IpAddr> = entries()
+            .filter_map(|entry| entry.ip.as_ref()?.parse().ok())
+            .collect();
+        let before = recorded_address(recorded, ordinal);
+        let kept = before.filter(|before| assigned.contains(before));
+        let current = kept.or(assigned.first().copied());
+        // A load balancer that is being replaced may get its address back.
+        let address = current.or(before.filter(|_| user.is_some()));
+        if current.is_none() {
+            let host = entries().find_map(|entry| entry.hostname.as_deref());
+            let blocks = match address {
+                Some(_) => Blocks::Nothing,
+                None => Blocks::Servers,
+            };
+            self.problems.push(Problem::no_address(&name, host, blocks));
+        }
+        let Some(address) = address else { return };
+        for pools in Pools::ALL {
+            let file = json!({pools.key(): address});
+            self.data.insert(pools.file(ordinal), file.to_string());
+        }
+        let key = former_pod_key(ordinal);
+        let has_changed = before.is_some_and(|before| before != address);
+        let former = user.filter(|uid| has_changed || recorded.get(&key) == Some(uid));
+        self.data.extend(former.map(|uid| (key, uid)));
+    }
+
+    /// The objects to apply.
+    pub(super) fn objects(&self, cluster: &ConsulCluster) -> Vec<Object> {
+        let access = cluster.spec.external_access.as_ref();
+        let Some(options) = access.and_then(ExternalAccess::service) else {
+            return Vec::new();
+        };
+        let pools = match self.has_lan {
+            true => Pools::LanAndWan,
+            false => Pools::Wan,
+        };
+        let service = |ordinal: &usize| objects::server_service(cluster, &options, *ordinal, pools);
+        let mut all: Vec<Object> = self.needed.iter().map(service).collect();
+        all.push(objects::addresses(cluster, &self.data));
+        all
+    }
+
+    /// The objects that nobody needs.
+    pub(super) fn unwanted(&self, cluster: &str) -> Vec<(Kind, String)> {
+        let unused = (0..MAX_SERVERS).filter(|ordinal| !self.needed.contains(ordinal));
+        let mut all: Vec<(Kind, String)> = unused
+            .map(|ordinal| (Kind::Service, names::server_pod(cluster, ordinal)))
+            .collect();
+        if self.needed.is_empty() {
+            all.push((Kind::ConfigMap, names::addresses(cluster)));
+        }
+        all
+    }
+
+    /// The Services without an address.
+    pub(super) fn problems(&self) -> &[Problem] {
+        &self.problems
+    }
+}
+
+impl Kube {
+    /// Reads the load balancers, if the spec asks for some.
+    pub(super) async fn observe_balancers(&self) -> Result<Balancers, Error> {
+        let access = self.cluster.spec.external_access.as_ref();
+        let (mut services, mut recorded) = (Vec::new(), Data::new());
+        if access.and_then(ExternalAccess::service).is_some() {
+            let own = ListParams::default().labels(&names::selector(&self.name));
+            services = self.api::<Service>().list(&own).await?.items;
+            let name = names::addresses(&self.name);
+            let map = self.api::<ConfigMap>().get_opt(&name).await?;
+            recorded = map.and_then(|map| map.data).unwrap_or_default();
+        }
+        let (cluster, objects) = (&self.cluster, &self.objects);
+        Ok(Balancers::new(cluster, objects, &services, &recorded))
+    }
+
+    /// Adds what is known about the addresses of the servers.
+    pub(super) fn add_addresses(&self, observed: &mut Observed) {
+        let balancers = &self.objects.balancers;
+        let mut problems = balancers.problems.iter();
+        let missing = problems.find(|problem| problem.blocks.servers());
+        let mut addresses = Addresses {
+            missing: missing.map(ToString::to_string),
+            ..Addresses::default()
+        };
+        let wanted = objects::advertising(template(&self.objects));
+        for (ordinal, pod) in self.objects.server_pods(&self.name) {
+            let Some(slot) = self.desired.server_slots.get(ordinal) else {
+                continue;
+            };
+            let former = balancers.data.get(&former_pod_key(ordinal));
+            if former.is_some() && former == pod.metadata.uid.as_ref() {
+                addresses.lost.push(slot.name.clone());
+                let process = observed.servers.get_mut(&slot.name);
+                if let Some(Process::Running(running)) = process.map(|agent| &mut agent.process) {
+                    running.revision.push_str("-former");
+                    running.resize = None;
+                }
+            } else if objects::advertising(pod.spec.as_ref()) != wanted {
+                addresses.outdated.push(slot.name.clone());
+            }
+        }
+        observed.addresses = addresses;
+    }
+}

@@ -1,0 +1,52 @@
+//! Servers whose advertised address is missing or wrong.
+
+use super::cluster_state::ClusterState;
+use super::reconfigure::outdated;
+use super::safety::{StopMode, may_stop};
+use super::{Slot, Step, Waiting};
+use crate::crd::PauseBefore;
+use crate::observe::Observed;
+
+/// Replaces a server that the others cannot reach at its address, and that would get another one. It
+/// responds to the operator and never catches up, so the rolling update would wait for it for ever.
+pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
+    let addresses = &state.observed.addresses;
+    if addresses.missing.is_some() || state.flagged().is_some() {
+        return None;
+    }
+    let is_down = |slot: &Slot| {
+        let agent = state.server(slot);
+        agent.running().is_some() && (agent.answers.is_none() || state.stopping(agent, slot))
+    };
+    if state.slots().iter().any(is_down) {
+        return None;
+    }
+    let is_paused = state.desired.update_policy.pause_before == Some(PauseBefore::Updating);
+    let is_due = |slot: &&Slot| {
+        let leads = state.leader.is_some_and(|leader| leader.slot == *slot);
+        // No request reaches a lost address, so no quorum depends on that server.
+        let is_safe = addresses.lost.contains(&slot.name)
+            || (addresses.outdated.contains(&slot.name)
+                && may_stop(state, slot, StopMode::Stop).is_ok());
+        is_safe && outdated(state, slot) && !leads && !state.caught_up(slot)
+    };
+    let slot = state.desired.wanted().iter().find(is_due)?;
+    (!is_paused).then(|| Step::ReplaceServer {
+        server: slot.name.clone(),
+    })
+}
+
+/// The wait that takes the place of a step which would start a server without its address.
+pub(super) fn wait_for_address(step: &Step, observed: &Observed) -> Option<Step> {
+    let missing = observed.addresses.missing.as_ref()?;
+    let starts = matches!(
+        step,
+        Step::Reserve { .. }
+            | Step::StartFirst(_)
+            | Step::StartServers(_)
+            | Step::StartAgain(_)
+            | Step::TransferLeader { .. }
+            | Step::ReplaceServer { .. }
+    );
+    starts.then(|| Step::Wait(Waiting::Address(missing.clone())))
+}
