@@ -145,8 +145,8 @@ pub(crate) fn raft_cluster_of(member: &Member) -> Option<Uuid> {
 impl std::fmt::Display for Reason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Reason::ToBeAdded => f.write_str("a leader to add this server"),
-            Reason::Answers => f.write_str("a response from every address to join"),
+            Reason::ToBeAdded => f.write_str("waiting for a leader to add this server"),
+            Reason::Answers => f.write_str("waiting until every join address has been tried"),
             Reason::Servers { known, expected } => {
                 write!(f, "{known} of {expected} expected servers are known")
             }

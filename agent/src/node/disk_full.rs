@@ -51,7 +51,7 @@ impl Node {
                     let (shortage, why) = Shortage::parse_reason(&why);
                     tracing::error!(
                         target: "raft",
-                        "{shortage}: this server accepts no writes and cannot be the leader until this is resolved: {why}; {}",
+                        "{shortage}: this server rejects writes and cannot be the leader until this is resolved: {why}; {}",
                         shortage.remedy()
                     );
                     let filled = room.wait_for(|room| room.lacking().is_none());
@@ -93,7 +93,7 @@ impl Node {
         }
     }
 
-    /// The first candidate that has room. It is asked before the transfer starts, because a leader in transfer accepts no writes
+    /// The first candidate that has room. It is asked before the transfer starts, because a leader in transfer rejects writes
     /// and gives up its lease.
     async fn first_with_room(&self, server: &Server, status: &Status) -> Option<RaftId> {
         for id in successors(status) {

@@ -3,25 +3,24 @@
 use super::Effect::{self, AlwaysOn, Ignored, Refused, Removed, Renamed, Used, Warned};
 
 const UNSUPPORTED: &str = "this version does not support it";
-const ENTERPRISE: &str = "it belongs to Consul Enterprise";
+const ENTERPRISE: &str = "it is a Consul Enterprise feature";
 const NO_GRPC: &str = "this version has no gRPC server and no control plane for Envoy";
 const NO_UI_METRICS: &str =
     "the web interface shows no metrics: link a dashboard with ui_config.dashboard_url_templates";
-const NO_PUSH: &str =
-    "this version sends no metrics: Prometheus reads them from /v1/agent/metrics?format=prometheus";
+const NO_PUSH: &str = "this version does not push metrics: Prometheus can scrape them from /v1/agent/metrics?format=prometheus";
 const NO_CACHE_RATE: &str = "cached results are refreshed as soon as they change";
 const NO_STREAMING: &str = "clients always share identical blocking queries";
 const NO_SYSLOG: &str = "use log_file, or the journal";
 const NO_MANAGED_PROXIES: &str = "Consul has removed managed proxies: define a sidecar_service";
-const NO_UPDATE_CHECK: &str = "this version looks for no updates";
-const ONE_ADDRESS: &str = "use advertise_addr, which takes either kind of address";
-const ONE_WAN_ADDRESS: &str = "use advertise_addr_wan, which takes either kind of address";
+const NO_UPDATE_CHECK: &str = "this version does not check for updates";
+const ONE_ADDRESS: &str = "use advertise_addr, which accepts IPv4 and IPv6 addresses";
+const ONE_WAN_ADDRESS: &str = "use advertise_addr_wan, which accepts IPv4 and IPv6 addresses";
 const ALWAYS_ENFORCED: &str = "ACLs always apply to nodes, services and checks";
 const CURRENT_NAMES: &str = "metrics have Consul's current names only";
-const OWN_LOG: &str = "this version stores its log in a format of its own";
+const OWN_LOG: &str = "this version stores its log in its own format";
 const ONLY_GRPC: &str = "only gRPC uses it, which this version does not support";
-const ONLY_RPC: &str = "names are verified between agents only: use tls.internal_rpc";
-const NOT_CONFIGURABLE: &str = "Consul reads it too, and uses a value of its own";
+const ONLY_RPC: &str = "hostnames are verified between agents only: use tls.internal_rpc";
+const NOT_CONFIGURABLE: &str = "Consul also accepts and ignores it";
 const NO_AUTO_CONFIG: &str = "this version cannot distribute configuration with a JWT: write it to the client's file, and use auto_encrypt { tls = true } for its certificate, which servers issue with auto_encrypt { allow_tls = true }";
 const NO_FILTER: &str = "this version cannot restrict access this way";
 const NO_RAFT_2: &str = "this version supports raft protocol 3 only";
@@ -257,7 +256,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("raft_clone.node_name", Used),
     ("raft_clone.owner", Used),
     ("raft_logstore", Warned(OWN_LOG)),
-    ("raft_prevote_disabled", Warned("servers always ask for votes in advance")),
+    ("raft_prevote_disabled", Warned("Raft pre-vote is always enabled")),
     ("raft_protocol", Refused(NO_RAFT_2)),
     ("raft_set_aside.node_name", Used),
     ("raft_set_aside.token", Used),
@@ -265,7 +264,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("raft_snapshot_threshold", Used),
     ("raft_trailing_logs", Used),
     ("read_replica", Warned(ENTERPRISE)),
-    ("reap", Removed("as process 1, the agent always reaps what its checks and handlers leave behind")),
+    ("reap", Removed("as PID 1, the agent always reaps orphaned processes of its checks and handlers")),
     ("reconnect_timeout", Used),
     ("reconnect_timeout_wan", Used),
     ("recursor", Renamed("recursors")),
@@ -366,7 +365,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("tls.internal_rpc.verify_server_hostname", Used),
     ("tls_cipher_suites", Renamed("tls.defaults.tls_cipher_suites")),
     ("tls_min_version", Renamed("tls.defaults.tls_min_version")),
-    ("tls_prefer_server_cipher_suites", Removed("the TLS library selects the suite")),
+    ("tls_prefer_server_cipher_suites", Removed("the TLS library selects the cipher suite")),
     ("translate_wan_addrs", Used),
     ("ui", Renamed("ui_config.enabled")),
     ("ui_config.content_path", Used),

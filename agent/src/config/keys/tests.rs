@@ -88,8 +88,8 @@ fn enterprise_keys_only_cause_a_warning() {
     assert_eq!(
         warnings,
         [
-            "a.json:1:34: autopilot.redundancy_zone_tag has no effect here: it belongs to Consul Enterprise",
-            "a.json:1:83: license_path has no effect here: it belongs to Consul Enterprise"
+            "a.json:1:34: autopilot.redundancy_zone_tag has no effect here: it is a Consul Enterprise feature",
+            "a.json:1:83: license_path has no effect here: it is a Consul Enterprise feature"
         ]
     );
 }

@@ -133,7 +133,7 @@ fn unreadable_data_is_moved_aside_only_on_request() {
 
     // The operator names the file and stops. It moves nothing without a request.
     let output = cluster.operator("up", &["--detach"]).failure();
-    assert!(output.contains("demo-server-2 ended 3 times"), "{output}");
+    assert!(output.contains("demo-server-2 exited 3 times"), "{output}");
     assert!(output.contains("identity.json"), "{output}");
     assert!(raft.exists());
     cluster.write("{servers: 3, recovery: {moveAside: {server: demo-server-2, token: first}}}");
