@@ -11,6 +11,7 @@ mod bootstrap;
 mod client_data;
 mod consul_objects;
 mod external_access;
+mod federation;
 mod lenient;
 mod manifest;
 mod pods;
@@ -38,6 +39,7 @@ pub use consul_objects::{
     DeletionPolicy, ManualChanges, NodeIdentity, ServiceIdentity,
 };
 pub use external_access::{ExternalAccess, ExternalAccessType};
+pub use federation::Federation;
 pub(crate) use lenient::read_lenient;
 pub use manifest::{ReadError, manifests, read};
 pub use pods::{
@@ -165,6 +167,12 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     validation = Rule::new(external_access::POLICY_RULE).message(external_access::POLICY_MESSAGE),
     validation = Rule::new(external_access::POLICY_CHANGE_RULE).message(external_access::POLICY_CHANGE_MESSAGE),
     validation = Rule::new(external_access::ADVERTISE_RULE).message(external_access::ADVERTISE_MESSAGE),
+    validation = Rule::new(federation::ACCESS_RULE).message(federation::ACCESS_MESSAGE),
+    validation = Rule::new(federation::SECURITY_RULE).message(federation::SECURITY_MESSAGE),
+    validation = Rule::new(federation::SECRET_RULE).message(federation::SECRET_MESSAGE),
+    validation = Rule::new(federation::KEY_RULE).message(federation::KEY_MESSAGE),
+    validation = Rule::new(federation::CONFIG_RULE).message(federation::CONFIG_MESSAGE),
+    validation = Rule::new(federation::CHANGE_RULE).message(federation::CHANGE_MESSAGE),
     validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.from) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.from))").message("bootstrap.from is only used when the cluster is created: it can be corrected or removed, but not added"),
     validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.from) || !has(self.restoreFrom)").message("bootstrap.from is not allowed with restoreFrom: set only one of them")
 )]
@@ -222,6 +230,11 @@ pub struct ConsulClusterSpec {
     /// to pod addresses. Default: none. A change restarts the agents one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_access: Option<ExternalAccess>,
+
+    /// Federation with other datacenters. Default: none. It needs `externalAccess`. A running cluster
+    /// can become the primary datacenter; a secondary one is created as that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub federation: Option<Federation>,
 
     /// Container image of the agents, with a tag or a digest. Default: the image currently in use,
     /// or for a new cluster the operator's `--agent-image`.
@@ -494,9 +507,16 @@ fn config_schema(_: &mut SchemaGenerator) -> Schema {
             ((*key).to_owned(), schema)
         })
         .collect();
-    let text = "Not allowed with `externalAccess`, which sets it.";
-    let schema = serde_json::json!({ "type": "string", "description": text });
-    named.insert("advertise_addr_wan".to_owned(), schema);
+    for (key, field) in [
+        ("advertise_addr_wan", "externalAccess"),
+        ("primary_datacenter", "federation"),
+    ] {
+        let text = format!("Not allowed with `{field}`, which sets it.");
+        named.insert(
+            key.to_owned(),
+            serde_json::json!({ "type": "string", "description": text }),
+        );
+    }
     let absent: Vec<_> = OPERATOR_KEYS
         .iter()
         .map(|key| format!("!has(self.{key})"))

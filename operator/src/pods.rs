@@ -76,6 +76,7 @@ pub(crate) fn template(cluster: &ConsulCluster, pod: Pod) -> Value {
         tls: _,
         acl: _,
         external_access: _,
+        federation: _,
         // No settings of a pod.
         servers: _,
         clients: _,

@@ -261,6 +261,7 @@ pub fn validate(cluster: &ConsulCluster) -> Result<(), Invalid> {
     super::service::validate(spec)?;
     super::client_data::validate(spec)?;
     super::external_access::validate(spec)?;
+    super::federation::validate(spec)?;
     super::pods::validate(spec)
 }
 
@@ -329,6 +330,7 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         service,
         dns,
         external_access,
+        federation,
         image,
         image_pull_policy,
         image_pull_secrets,
@@ -370,6 +372,11 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         ("spec.service", service.is_some(), pods),
         ("spec.dns", dns.is_some(), pods),
         ("spec.externalAccess", external_access.is_some(), pods),
+        (
+            "spec.federation",
+            federation.is_some(),
+            "set primary_datacenter and retry_join_wan in spec.config instead",
+        ),
         ("spec.image", image.is_some(), pods),
         ("spec.imagePullPolicy", image_pull_policy.is_some(), pods),
         (

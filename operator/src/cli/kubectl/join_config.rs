@@ -240,3 +240,6 @@ fn absolute_path(text: &str) -> Result<String, String> {
         "use an absolute path of at most 1024 letters, digits, '/', '.', '_' or '-'".to_owned()
     })
 }
+
+#[cfg(test)]
+mod tests;

@@ -220,3 +220,6 @@ impl Kube {
         observed.addresses = addresses;
     }
 }
+
+#[cfg(test)]
+mod tests;
