@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use crate::metrics;
 use crate::service_definition::RawDefinition;
 use agent_state::ConfigEntry;
 
@@ -37,6 +38,7 @@ mod raft;
 mod rates;
 mod reload;
 mod services;
+mod telemetry;
 mod templates;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -197,11 +199,8 @@ pub struct Config {
     pub limits: Limits,
     /// Request rates, incoming and outgoing. Apply live.
     pub rates: Rates,
-    /// Whether `/v1/agent/metrics` supports Prometheus' format. Key `telemetry.prometheus_retention_time`: any time
-    /// above 0. Default false.
-    pub prometheus: bool,
-    /// Name of the machine in the names of gauges; `None` with `telemetry.disable_hostname`.
-    pub metrics_host: Option<String>,
+    /// Names, filter and sinks of metrics. Block `telemetry`.
+    pub telemetry: metrics::Settings,
     /// Log output.
     pub log: LogSettings,
     /// File that contains the process id while the agent runs. Default none.

@@ -43,6 +43,7 @@ mod views;
 mod tests;
 
 pub use api::Api;
+pub(crate) use endpoints::host::process as process_gauges;
 pub use server::in_process::InProcess;
 pub use server::listen::{BindError, UnixSocket, bind};
 pub use server::route::{endpoint_of, endpoints};

@@ -10,9 +10,19 @@ use serde::Serialize;
 
 use agent_env::Clock;
 
+mod filter;
 mod handles;
+mod push;
+mod statsd;
+#[cfg(test)]
+mod tests;
+mod unsent;
 
+pub use filter::Filter;
 pub use handles::{Counter, Timer};
+pub use push::{Sink, SinkAddress};
+pub use statsd::Format;
+use unsent::Unsent;
 
 /// Length of a window in milliseconds.
 const WINDOW_MS: u64 = 10_000;
@@ -22,12 +32,47 @@ const KEPT_VALUES: usize = 512;
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 
 /// Settings of the metrics.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// Host name in the names of gauges (`consul.HOST.x`), to distinguish hosts; `None` with `disable_hostname`.
     pub host: Option<String>,
     /// Whether `prometheus_retention_time` is positive.
     pub prometheus: bool,
+    /// First part of all names; may be empty. Key `metrics_prefix`. Default `consul`.
+    pub prefix: String,
+    /// Which metrics are shown and pushed. Keys `prefix_filter` and `filter_default`. Default all.
+    pub filter: Filter,
+    /// Where metrics are pushed to. Default none.
+    pub sinks: Vec<Sink>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            host: None,
+            prometheus: false,
+            prefix: "consul".to_owned(),
+            filter: Filter::default(),
+            sinks: Vec::new(),
+        }
+    }
+}
+
+impl Settings {
+    fn prefixed(&self, name: &str) -> String {
+        match self.prefix.as_str() {
+            "" => name.to_owned(),
+            prefix => format!("{prefix}.{name}"),
+        }
+    }
+
+    /// The name that is shown, and that the filter sees.
+    fn full_name(&self, key: &Key) -> String {
+        match &self.host {
+            Some(host) if key.kind == Kind::Gauge => self.prefixed(&format!("{host}.{}", key.name)),
+            _ => self.prefixed(&key.name),
+        }
+    }
 }
 
 /// Number of metrics from which [`Metrics::count_bounded`] adds no new labels; about 1 MB of memory.
@@ -74,6 +119,10 @@ enum Kind {
 /// One metric.
 struct Metric {
     keeps_values: bool,
+    /// Whether the filter allows it.
+    is_shown: bool,
+    /// Its kind, if it is pushed to a sink.
+    pushed_as: Option<Kind>,
     state: Mutex<State>,
 }
 
@@ -88,6 +137,8 @@ struct State {
     /// Ring buffer of the last values, for quantiles.
     values: Vec<f64>,
     next: usize,
+    /// The records since the last push, if there are any.
+    unsent: Option<Box<Unsent>>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -141,6 +192,7 @@ impl Metric {
         state.advance(window);
         state.current.add(value);
         state.total.add(value);
+        self.keep_for_push(&mut state, value);
         if self.keeps_values {
             if state.values.len() < KEPT_VALUES {
                 state.values.push(value);
@@ -149,6 +201,12 @@ impl Metric {
                 state.values[at] = value;
                 state.next = (at + 1) % KEPT_VALUES;
             }
+        }
+    }
+
+    fn keep_for_push(&self, state: &mut State, value: f64) {
+        if let Some(kind) = self.pushed_as {
+            state.unsent.get_or_insert_default().record(kind, value);
         }
     }
 
@@ -217,7 +275,10 @@ impl Metrics {
 
     /// Sets the value of a gauge.
     pub fn gauge(&self, name: &str, labels: &[(&str, &str)], value: f64) {
-        self.metric(Kind::Gauge, name, labels).state().gauge = value;
+        let metric = self.metric(Kind::Gauge, name, labels);
+        let mut state = metric.state();
+        state.gauge = value;
+        metric.keep_for_push(&mut state, value);
     }
 
     /// Adds a value to a sample; durations are in milliseconds.
@@ -253,11 +314,11 @@ impl Metrics {
             counters: Vec::new(),
             samples: Vec::new(),
         };
-        for (key, metric) in self.metrics().iter() {
+        for (key, metric) in self.metrics().iter().filter(|(_, metric)| metric.is_shown) {
             let mut state = metric.state();
             if key.kind == Kind::Gauge {
                 summary.gauges.push(Gauge {
-                    name: self.full_name(key),
+                    name: self.settings.full_name(key),
                     value: state.gauge,
                     labels: key.labels.iter().cloned().collect(),
                 });
@@ -273,7 +334,7 @@ impl Metrics {
                 continue;
             }
             let aggregated = Aggregated {
-                name: self.full_name(key),
+                name: self.settings.full_name(key),
                 count: found.count,
                 rate: found.sum / (WINDOW_MS as f64 / 1000.0),
                 sum: found.sum,
@@ -298,9 +359,9 @@ impl Metrics {
         }
         let mut text = String::new();
         let mut last = String::new();
-        for (key, metric) in self.metrics().iter() {
+        for (key, metric) in self.metrics().iter().filter(|(_, metric)| metric.is_shown) {
             let state = metric.state();
-            let name = prometheus_name(&key.name);
+            let name = prometheus_name(&self.settings.prefixed(&key.name));
             if name != last {
                 let kind = match key.kind {
                     Kind::Gauge => "gauge",
@@ -349,8 +410,11 @@ impl Metrics {
     fn metric(&self, kind: Kind, name: &str, labels: &[(&str, &str)]) -> Arc<Metric> {
         let key = Key::new(kind, name, labels);
         let mut metrics = self.metrics();
-        let metric = metrics.entry(key).or_insert_with(|| {
+        let metric = metrics.entry(key).or_insert_with_key(|key| {
+            let is_shown = self.settings.filter.allows(&self.settings.full_name(key));
             Arc::new(Metric {
+                is_shown,
+                pushed_as: (is_shown && !self.settings.sinks.is_empty()).then_some(kind),
                 keeps_values: kind == Kind::Sample && self.settings.prometheus,
                 state: Mutex::default(),
             })
@@ -363,11 +427,13 @@ impl Metrics {
         self.metrics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn full_name(&self, key: &Key) -> String {
-        match &self.settings.host {
-            Some(host) if key.kind == Kind::Gauge => format!("consul.{host}.{}", key.name),
-            _ => format!("consul.{}", key.name),
-        }
+    /// Takes what the metrics have recorded since the last call.
+    fn take_unsent(&self) -> Vec<(Key, Box<Unsent>)> {
+        let take = |(key, metric): (&Key, &Arc<Metric>)| {
+            let unsent = metric.state().unsent.take()?;
+            Some((key.clone(), unsent))
+        };
+        self.metrics().iter().filter_map(take).collect()
     }
 }
 
@@ -413,7 +479,10 @@ fn timestamp(unix_seconds: u64) -> String {
 
 fn prometheus_name(name: &str) -> String {
     let safe = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-    "consul_".chars().chain(name.chars().map(safe)).collect()
+    let start = name
+        .starts_with(|c: char| c.is_ascii_digit())
+        .then_some('_');
+    start.into_iter().chain(name.chars().map(safe)).collect()
 }
 
 fn prometheus_labels(labels: &[(String, String)]) -> Vec<String> {
@@ -442,149 +511,5 @@ fn at_quantile(sorted: &[f64], quantile: f64) -> String {
     match sorted.get(rank.saturating_sub(1)) {
         Some(value) => value.to_string(),
         None => "NaN".to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    use serde_json::json;
-
-    use super::*;
-
-    /// A clock that tests set.
-    struct ManualClock(AtomicU64);
-
-    impl Clock for ManualClock {
-        fn unix_ms(&self) -> u64 {
-            self.0.load(Ordering::SeqCst)
-        }
-    }
-
-    fn metrics(settings: Settings) -> (Arc<ManualClock>, Metrics) {
-        let clock = Arc::new(ManualClock(AtomicU64::new(1_700_000_000_000)));
-        (clock.clone(), Metrics::new(clock, settings))
-    }
-
-    fn summary(metrics: &Metrics) -> serde_json::Value {
-        serde_json::to_value(metrics.summary()).unwrap()
-    }
-
-    #[test]
-    fn labels_from_requests_have_a_limit() {
-        let (_, metrics) = metrics(Settings::default());
-        for number in 0..LABELLED_METRICS_MAX + 10 {
-            metrics.count_bounded("asked", &[("service", &number.to_string())]);
-        }
-        metrics.count_bounded("asked", &[("service", "7")]);
-        metrics.count_bounded("asked", &[("service", &"x".repeat(LABEL_BYTES_MAX))]);
-        let shown = summary(&metrics);
-        let counters = shown["Counters"].as_array().unwrap();
-        assert_eq!(counters.len(), LABELLED_METRICS_MAX + 1);
-        let count = |labels: serde_json::Value| {
-            let found = counters.iter().find(|one| one["Labels"] == labels);
-            found.unwrap()["Count"].clone()
-        };
-        assert_eq!(count(json!({})), 11);
-        assert_eq!(count(json!({"service": "7"})), 2);
-    }
-
-    #[test]
-    fn a_window_is_summarized_in_consuls_format() {
-        let (clock, metrics) = metrics(Settings {
-            host: Some("h".into()),
-            prometheus: false,
-        });
-        for value in [2.0, 4.0, 9.0] {
-            metrics.sample("kvs.apply", &[("k", "v")], value);
-        }
-        metrics.count("rpc.request", &[]);
-        metrics.add("rpc.request", &[], 4.0);
-        metrics.gauge("server.isLeader", &[], 1.0);
-        let expected = json!({
-            "Timestamp": "2023-11-14 22:13:20 +0000 UTC",
-            "Gauges": [{"Name": "consul.h.server.isLeader", "Value": 1.0, "Labels": {}}],
-            "Points": [],
-            "Counters": [{"Name": "consul.rpc.request", "Count": 2, "Rate": 0.5, "Sum": 5.0, "Min": 1.0, "Max": 4.0,
-                "Mean": 2.5, "Stddev": 4.5f64.sqrt(), "Labels": {}}],
-            "Samples": [{"Name": "consul.kvs.apply", "Count": 3, "Rate": 1.5, "Sum": 15.0, "Min": 2.0, "Max": 9.0,
-                "Mean": 5.0, "Stddev": 13f64.sqrt(), "Labels": {"k": "v"}}],
-        });
-        // The first window is shown immediately, and as the last complete one during the second.
-        assert_eq!(summary(&metrics), expected);
-        clock.0.fetch_add(WINDOW_MS, Ordering::SeqCst);
-        assert_eq!(summary(&metrics), expected);
-        metrics.count("rpc.request", &[]);
-        assert_eq!(summary(&metrics), expected);
-        clock.0.fetch_add(WINDOW_MS, Ordering::SeqCst);
-        let later = summary(&metrics);
-        assert_eq!(later["Counters"][0]["Count"], 1);
-        assert_eq!(later["Samples"], json!([]));
-        // Gauges keep their value.
-        assert_eq!(later["Gauges"], expected["Gauges"]);
-        clock.0.fetch_add(5 * WINDOW_MS, Ordering::SeqCst);
-        assert_eq!(summary(&metrics)["Counters"], json!([]));
-    }
-
-    #[test]
-    fn a_clock_that_goes_back_loses_no_counts() {
-        let (clock, metrics) = metrics(Settings::default());
-        metrics.count("a", &[]);
-        clock.0.fetch_sub(3 * WINDOW_MS, Ordering::SeqCst);
-        metrics.count("a", &[]);
-        clock.0.fetch_add(3 * WINDOW_MS, Ordering::SeqCst);
-        assert_eq!(summary(&metrics)["Counters"][0]["Count"], 2);
-    }
-
-    #[test]
-    fn a_timer_records_milliseconds_into_the_same_sample() {
-        let (_, metrics) = metrics(Settings::default());
-        let timer = metrics.timer("api.http", &[("path", "v1_kv_")]);
-        timer.record(Duration::from_micros(1500));
-        metrics.sample("api.http", &[("path", "v1_kv_")], 0.5);
-        let found = summary(&metrics);
-        assert_eq!(found["Samples"][0]["Sum"], 2.0);
-        assert_eq!(found["Samples"].as_array().unwrap().len(), 1);
-    }
-
-    #[test]
-    fn prometheus_metrics_are_available_only_if_enabled() {
-        assert_eq!(metrics(Settings::default()).1.prometheus(), None);
-        let (_, metrics) = metrics(Settings {
-            host: Some("h".into()),
-            prometheus: true,
-        });
-        metrics.gauge("server.isLeader", &[], 1.0);
-        metrics.count("rpc.request", &[("to", "a\"b")]);
-        metrics.count("rpc.request", &[("to", "c")]);
-        for value in 1..=1000 {
-            metrics.sample("raft.commit-time", &[], f64::from(value));
-        }
-        metrics.timer("idle", &[]);
-        let expected = "\
-# HELP consul_server_isLeader consul_server_isLeader
-# TYPE consul_server_isLeader gauge
-consul_server_isLeader 1
-# HELP consul_rpc_request consul_rpc_request
-# TYPE consul_rpc_request counter
-consul_rpc_request{to=\"a\\\"b\"} 1
-consul_rpc_request{to=\"c\"} 1
-# HELP consul_idle consul_idle
-# TYPE consul_idle summary
-consul_idle{quantile=\"0.5\"} NaN
-consul_idle{quantile=\"0.9\"} NaN
-consul_idle{quantile=\"0.99\"} NaN
-consul_idle_sum 0
-consul_idle_count 0
-# HELP consul_raft_commit_time consul_raft_commit_time
-# TYPE consul_raft_commit_time summary
-consul_raft_commit_time{quantile=\"0.5\"} 744
-consul_raft_commit_time{quantile=\"0.9\"} 949
-consul_raft_commit_time{quantile=\"0.99\"} 995
-consul_raft_commit_time_sum 500500
-consul_raft_commit_time_count 1000
-";
-        assert_eq!(metrics.prometheus().unwrap(), expected);
     }
 }

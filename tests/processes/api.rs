@@ -16,4 +16,5 @@ mod overload;
 mod request_limits;
 mod service_manager;
 mod services;
+mod statsd;
 mod txn;

@@ -41,13 +41,7 @@ impl Process for NoProcess {
 /// Serves the API of a node on the current host, until the host stops.
 pub(crate) async fn serve(node: &Node, env: Env, config: &Config) -> anyhow::Result<()> {
     let listeners = http::bind(&*env.net, &config.http).await?;
-    let metrics = Metrics::new(
-        Arc::clone(&env.clock),
-        metrics::Settings {
-            host: None,
-            prometheus: false,
-        },
-    );
+    let metrics = Metrics::new(Arc::clone(&env.clock), metrics::Settings::default());
     let build = Build {
         version: "simulated",
         revision: "",

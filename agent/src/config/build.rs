@@ -268,10 +268,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         session_ttl_min: at_least("session_ttl_min", session_ttl_min, SECOND * 10, MILLISECOND)?,
         limits: check_limits(&layer)?,
         rates: super::rates::check(&layer.limits)?,
-        prometheus: (layer.telemetry.prometheus_retention_time)
-            .is_some_and(|GoDuration(time)| !time.is_zero()),
-        metrics_host: (layer.telemetry.disable_hostname != Some(true))
-            .then(|| machine.hostname.clone()),
+        telemetry: super::telemetry::check(&layer.telemetry, machine, warnings),
         log: check_log(&layer, dev)?,
         pid_file: path(layer.pid_file.as_deref()),
         tagged_addresses: layer.tagged_addresses.clone(),

@@ -240,7 +240,14 @@ layers! {
     }
     TelemetryLayer {
         disable_hostname: Option<bool>,
+        dogstatsd_addr: Option<String>,
+        dogstatsd_tags: Vec<String>,
+        filter_default: Option<bool>,
+        metrics_prefix: Option<String>,
+        prefix_filter: Vec<String>,
         prometheus_retention_time: Option<GoDuration>,
+        statsd_address: Option<String>,
+        statsite_address: Option<String>,
     }
     QuorumRecoveryLayer {
         cluster_id: Option<String>,

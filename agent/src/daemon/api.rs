@@ -19,7 +19,7 @@ use crate::connection_limit::{LimitedListener, Protocol};
 use crate::dns;
 use crate::http::{self, Build, InProcess, Parts, Process, Server};
 use crate::log::{Log, Monitor};
-use crate::metrics::{self, Metrics};
+use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::tls::{Https, Tls};
 use crate::{BUILD_DATE, REVISION, VERSION};
@@ -42,6 +42,8 @@ pub(super) struct Api {
     task: JoinHandle<()>,
     dns: JoinHandle<()>,
     members: JoinHandle<()>,
+    /// Pushes metrics, if there is a sink.
+    push: Option<JoinHandle<()>>,
     watches: Watches,
 }
 
@@ -67,11 +69,13 @@ impl Bound {
             revision: REVISION,
             date: BUILD_DATE,
         };
-        let settings = metrics::Settings {
-            host: config.metrics_host.clone(),
-            prometheus: config.prometheus,
-        };
-        let metrics = Arc::new(Metrics::new(Arc::clone(&env.clock), settings));
+        let metrics = Metrics::new(Arc::clone(&env.clock), config.telemetry.clone());
+        let metrics = Arc::new(metrics);
+        let push = (!config.telemetry.sinks.is_empty()).then(|| {
+            let node = node.clone();
+            let gauges = move || [node.gauges(), http::process_gauges()].concat();
+            tokio::spawn(Arc::clone(&metrics).push(Arc::clone(&env.net), gauges))
+        });
         let dns = dns::Server::new(
             node.clone(),
             env.clone(),
@@ -109,6 +113,7 @@ impl Bound {
             task,
             dns,
             members,
+            push,
             watches,
         }
     }
@@ -123,6 +128,7 @@ impl Api {
         let task = self.task.abort_handle();
         self.dns.abort();
         self.members.abort();
+        self.push.iter().for_each(JoinHandle::abort);
         if tokio::time::timeout(CLOSE_TIME_MAX, self.task)
             .await
             .is_err()
