@@ -19,6 +19,7 @@ use crate::service_definition::RawDefinition;
 use agent_state::ConfigEntry;
 
 mod acl;
+mod audit;
 mod auto_encrypt;
 mod build;
 mod connect;
@@ -49,6 +50,7 @@ mod watches;
 
 pub use acl::{Acl, AclReplication, DownPolicy, Tokens};
 pub use agent_types::cidr::Cidr;
+pub use audit::AuditSink;
 pub use auto_encrypt::AutoEncrypt;
 pub use build::{FlagSettings, Loaded, load};
 pub use connect::Connect;
@@ -203,6 +205,8 @@ pub struct Config {
     pub telemetry: metrics::Settings,
     /// Log output.
     pub log: LogSettings,
+    /// Files of the audit log; none if it is disabled, which is the default. Block `audit`.
+    pub audit: Vec<AuditSink>,
     /// File that contains the process id while the agent runs. Default none.
     pub pid_file: Option<PathBuf>,
     /// Additional tagged addresses. `lan`, `lan_ipv4` and so on are derived from `advertise_addr`. Default none.

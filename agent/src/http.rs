@@ -15,10 +15,12 @@
 //! HTTP/1 is implemented in `server/http1.rs`, which explains why. Paths outside the API belong to the web interface, in `pages.rs`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 
+use crate::log::audit::AuditLog;
 use crate::node::Gauge;
 
 mod api;
@@ -75,6 +77,11 @@ pub trait Process: Send + Sync {
     /// The dashboards to which the web interface links: `ui_config.dashboard_url_templates` after the last reload.
     fn dashboards(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
+    }
+
+    /// The audit log, if it is enabled.
+    fn audit_log(&self) -> Option<Arc<AuditLog>> {
+        None
     }
 
     /// `DebugConfig` of `/v1/agent/self`: the configuration in use, without secrets.

@@ -16,6 +16,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::config::LogSettings;
 
+pub mod audit;
 mod file;
 pub mod line;
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! ACLs, TLS and gossip encryption.
 
 mod acl;
+mod audit;
 mod auto_encrypt;
 mod documented_tests;
 mod gossip_keys;

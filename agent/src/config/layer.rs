@@ -87,6 +87,7 @@ layers! {
         advertise_addr: Option<String>,
         advertise_addr_wan: Option<String>,
         alt_domain: Option<String>,
+        audit: AuditLayer,
         auto_encrypt: AutoEncryptLayer,
         auto_reload_config: Option<bool>,
         autopilot: AutopilotLayer,
@@ -202,6 +203,22 @@ layers! {
         dns: Option<String>,
         http: Option<String>,
         https: Option<String>,
+    }
+    AuditLayer {
+        enabled: Option<bool>,
+        // HCL has one map for each block.
+        sink: Vec<BTreeMap<String, AuditSinkLayer>>,
+    }
+    AuditSinkLayer {
+        delivery_guarantee: Option<String>,
+        format: Option<String>,
+        #[serde(rename = "type")]
+        kind: Option<String>,
+        mode: Option<String>,
+        path: Option<String>,
+        rotate_bytes: Option<Number>,
+        rotate_duration: Option<GoDuration>,
+        rotate_max_files: Option<Number>,
     }
     AutoEncryptLayer {
         allow_tls: Option<bool>,

@@ -97,6 +97,7 @@ impl Config {
                 session_ttl_min: "session_ttl_min",
                 limits: "limits",
                 telemetry: "telemetry",
+                audit: "audit",
                 pid_file: "pid_file",
                 tagged_addresses: "tagged_addresses",
                 config_entries: "config_entries",

@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::connection_limit::{LimitedListener, Protocol};
 use crate::dns;
 use crate::http::{self, Build, InProcess, Parts, Process, Server};
+use crate::log::audit::AuditLog;
 use crate::log::{Log, Monitor};
 use crate::metrics::Metrics;
 use crate::node::Node;
@@ -45,6 +46,7 @@ pub(super) struct Api {
     /// Pushes metrics, if there is a sink.
     push: Option<JoinHandle<()>>,
     watches: Watches,
+    audit: Option<Arc<AuditLog>>,
 }
 
 /// Binds all addresses, before the node is started, so that an address in use is reported without side effects.
@@ -71,6 +73,8 @@ impl Bound {
         };
         let metrics = Metrics::new(Arc::clone(&env.clock), config.telemetry.clone());
         let metrics = Arc::new(metrics);
+        let audit = (!config.audit.is_empty())
+            .then(|| Arc::new(AuditLog::start(&config.audit, &env.clock, &metrics)));
         let push = (!config.telemetry.sinks.is_empty()).then(|| {
             let node = node.clone();
             let gauges = move || [node.gauges(), http::process_gauges()].concat();
@@ -99,6 +103,7 @@ impl Bound {
                 log,
                 reloader,
                 tls: Arc::clone(node.tls()),
+                audit: audit.clone(),
             }),
             shutdown: shutdown.clone(),
         });
@@ -115,6 +120,7 @@ impl Bound {
             members,
             push,
             watches,
+            audit,
         }
     }
 }
@@ -136,6 +142,9 @@ impl Api {
             tracing::debug!(target: "http", "some requests were cut off");
             task.abort();
         }
+        if let Some(audit) = self.audit {
+            audit.flush(CLOSE_TIME_MAX).await;
+        }
     }
 }
 
@@ -144,6 +153,7 @@ struct AgentProcess {
     log: Log,
     reloader: Reloader,
     tls: Arc<Tls>,
+    audit: Option<Arc<AuditLog>>,
 }
 
 impl Process for AgentProcess {
@@ -163,6 +173,10 @@ impl Process for AgentProcess {
     fn debug_config(&self, settings: &http::Settings) -> serde_json::Value {
         let config = self.reloader.current();
         http::debug_config(&config, settings.node_id, settings.build)
+    }
+
+    fn audit_log(&self) -> Option<Arc<AuditLog>> {
+        self.audit.clone()
     }
 
     fn tls_changes(&self) -> u64 {

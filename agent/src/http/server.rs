@@ -27,11 +27,13 @@ use crate::node;
 use agent_acl::SharedResolvedToken;
 use agent_env::{Env, Listener, Random};
 use agent_state::{Command, Outcome};
+use audit::Auditor;
 use authorization::Permission;
 use datacenter::{Destination, destination};
 use http1::{Http1Stream, RequestHead};
 use route::{ENDPOINTS, PathMatch, Route, match_path};
 
+mod audit;
 pub(super) mod authorization;
 pub(super) mod connection;
 pub(super) mod cross_origin;
@@ -88,6 +90,7 @@ struct ServerContext {
     metrics: Arc<Metrics>,
     process: Arc<dyn Process>,
     shutdown: CancellationToken,
+    auditor: Option<Arc<Auditor>>,
     seats: ConnectionLimit,
     questions: Questions,
     memory: Memory,
@@ -125,6 +128,9 @@ impl<A: Api> Server<A> {
             remote_datacenter: None,
             holder: None,
             context: Arc::new(ServerContext {
+                auditor: process
+                    .audit_log()
+                    .map(|log| Auditor::new(log, env.clone())),
                 writes: WRITES.map(|name| metrics.timer(name, &[])),
                 env,
                 settings,
@@ -232,8 +238,26 @@ impl<A: Api> Server<A> {
         self.context.seats.take(from.ip(), max)
     }
 
-    /// Handles one request. Its future is allocated with as much room as its route needs.
+    /// Whether requests are recorded in an audit log.
+    fn is_audited(&self) -> bool {
+        self.context.auditor.is_some()
+    }
+
+    /// Handles one request.
     pub(super) fn respond(
+        &self,
+        head: RequestHead,
+        http1: Http1Stream,
+        from: SocketAddr,
+    ) -> BoxFuture<'_, Response> {
+        match &self.context.auditor {
+            None => self.respond_unaudited(head, http1, from),
+            Some(auditor) => self.respond_audited(auditor, head, http1, from),
+        }
+    }
+
+    /// Handles one request. Its future is allocated with as much room as its route needs.
+    fn respond_unaudited(
         &self,
         head: RequestHead,
         http1: Http1Stream,

@@ -3,6 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -22,6 +23,8 @@ const RETRY_MS: i64 = 60_000;
 pub(super) struct LogFile {
     path: PathBuf,
     rotation: LogRotation,
+    /// Permissions; `None` leaves them to the umask.
+    mode: Option<u32>,
     file: File,
     size_bytes: u64,
     /// When the file was created.
@@ -40,14 +43,22 @@ impl LogFile {
             true if path.join(OLD_NAME).exists() => path.join(OLD_NAME),
             true => path.join(NAME),
         };
-        let opened = open(&path, now_ms);
-        let (file, size_bytes, created_ms) = opened.map_err(|source| Error::OpenFile {
-            path: path.clone(),
-            source,
-        })?;
+        let opened = Self::open_file(path.clone(), rotation, None, now_ms);
+        opened.map_err(|source| Error::OpenFile { path, source })
+    }
+
+    /// As [`LogFile::open`], for the path of a file. `mode` sets its permissions, and those of its successors.
+    pub(super) fn open_file(
+        path: PathBuf,
+        rotation: LogRotation,
+        mode: Option<u32>,
+        now_ms: i64,
+    ) -> io::Result<Self> {
+        let (file, size_bytes, created_ms) = open(&path, mode, now_ms)?;
         let log = Self {
             path,
             rotation,
+            mode,
             file,
             size_bytes,
             created_ms,
@@ -71,15 +82,48 @@ impl LogFile {
     /// Why the file could not be rotated; at most one error a minute. The line is written in any case, as far as the disk
     /// allows it.
     pub(super) fn write(&mut self, line: &str, now_ms: i64) -> io::Result<()> {
-        let rotated = match self.is_due(now_ms) {
+        let rotated = self.rotate_if_due(now_ms);
+        // A full disk must not stop the node.
+        let _ = self.append(line);
+        rotated
+    }
+
+    /// Rotates the file if it is time. Returns at most one error a minute.
+    pub(super) fn rotate_if_due(&mut self, now_ms: i64) -> io::Result<()> {
+        match self.is_due(now_ms) {
             true => self.rotate(now_ms),
             false => Ok(()),
-        };
-        // A full disk must not stop the node.
-        if self.file.write_all(line.as_bytes()).is_ok() {
-            self.size_bytes += line.len() as u64;
         }
-        rotated
+    }
+
+    /// Appends a whole line, or nothing: the next line would be joined to a part.
+    pub(super) fn append(&mut self, line: &str) -> io::Result<()> {
+        let mut written = 0;
+        while written < line.len() {
+            let error = match self.file.write(&line.as_bytes()[written..]) {
+                Ok(0) => io::ErrorKind::WriteZero.into(),
+                Ok(bytes) => {
+                    written += bytes;
+                    continue;
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => error,
+            };
+            if written > 0 {
+                let size_bytes = self.file.metadata()?.len();
+                self.file
+                    .set_len(size_bytes.saturating_sub(written as u64))?;
+            }
+            return Err(error);
+        }
+        self.size_bytes += line.len() as u64;
+        Ok(())
+    }
+
+    /// Whether the path no longer leads to the open file.
+    pub(super) fn is_moved(&self) -> bool {
+        let id = |found: io::Result<fs::Metadata>| found.ok().map(|file| (file.dev(), file.ino()));
+        id(fs::metadata(&self.path)) != id(self.file.metadata())
     }
 
     fn is_due(&self, now_ms: i64) -> bool {
@@ -105,7 +149,7 @@ impl LogFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed?,
         }
-        (self.file, self.size_bytes, _) = open(&self.path, now_ms)?;
+        (self.file, self.size_bytes, _) = open(&self.path, self.mode, now_ms)?;
         self.created_ms = now_ms;
         self.next_rotation_ms = i64::MIN;
         self.remove_old()
@@ -151,8 +195,17 @@ impl LogFile {
 }
 
 /// Opens or creates a file. Returns it with its size, and the time when it was created.
-fn open(path: &Path, now_ms: i64) -> io::Result<(File, u64, i64)> {
-    let file = OpenOptions::new().create(true).append(true).open(path)?;
+fn open(path: &Path, mode: Option<u32>, now_ms: i64) -> io::Result<(File, u64, i64)> {
+    let mut options = OpenOptions::new();
+    let file = options
+        .create(true)
+        .append(true)
+        .mode(mode.unwrap_or(0o666))
+        .open(path)?;
+    if let Some(mode) = mode {
+        // Despite the umask. It fails for a file of another user, who then decides.
+        let _ = file.set_permissions(fs::Permissions::from_mode(mode));
+    }
     let metadata = file.metadata()?;
     // Not every file system knows when a file was created.
     let created = metadata.created().ok();

@@ -55,6 +55,9 @@ pub(crate) fn serve<A: Api>(
 ) -> impl Future<Output = ()> + Send {
     let tls_changes = server.process().tls_changes();
     let http1 = Http1Stream::new(stream, server.settings().header_bytes_max, tls_changes);
+    if server.is_audited() {
+        http1.keep_client_headers();
+    }
     async move {
         let shutdown = server.shutdown();
         let ended = tokio::select! {

@@ -23,10 +23,12 @@ use tokio_util::io::poll_read_buf;
 use agent_env::BoxStream;
 
 mod chunked;
+mod client_headers;
 mod request_head;
 mod response_encoder;
 
 use chunked::ChunkedDecoder;
+use client_headers::ClientHeaders;
 pub(crate) use request_head::{BodyLength, ENTITY_TAG, RequestHead};
 pub(crate) use response_encoder::{Framing, chunk, encode};
 
@@ -79,6 +81,8 @@ struct Inner {
     body: RemainingBody,
     /// The rest of the `100 Continue` that the client expects before it sends the body.
     pending_continue: &'static [u8],
+    /// Of the current request, if they are kept.
+    client_headers: Option<Box<ClientHeaders>>,
 }
 
 enum RemainingBody {
@@ -106,7 +110,20 @@ impl Http1Stream {
             buffer: Vec::new(),
             body: RemainingBody::Known(0),
             pending_continue: b"",
+            client_headers: None,
         })))
+    }
+
+    /// Keeps the headers for [`Http1Stream::client_headers`] from now on.
+    pub(crate) fn keep_client_headers(&self) {
+        self.lock().client_headers = Some(Box::default());
+    }
+
+    /// Takes the current request's headers for the audit log.
+    pub(crate) fn client_headers(&self) -> ClientHeaders {
+        let mut inner = self.lock();
+        let kept = inner.client_headers.as_deref_mut();
+        kept.map(std::mem::take).unwrap_or_default()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -239,6 +256,9 @@ impl Inner {
             if !self.buffer.is_empty() {
                 match request_head::parse(&self.buffer) {
                     Ok(Some((head, used))) => {
+                        if let Some(kept) = &mut self.client_headers {
+                            **kept = ClientHeaders::parse(&self.buffer[..used]);
+                        }
                         self.take(used);
                         self.body = match head.length {
                             BodyLength::Known(bytes) => RemainingBody::Known(bytes),

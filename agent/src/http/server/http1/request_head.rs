@@ -12,7 +12,7 @@ use agent_types::Secret;
 pub(crate) const ENTITY_TAG: &str = "if-none-match";
 
 /// Maximum number of header fields. The same as in hyper.
-const FIELDS_MAX: usize = 100;
+pub(super) const FIELDS_MAX: usize = 100;
 
 /// The parts of a request's head that the API uses.
 #[derive(Debug, Clone, PartialEq, Eq)]

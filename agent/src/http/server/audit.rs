@@ -1,0 +1,175 @@
+//! Records requests in the audit log, in the format of Consul Enterprise: one record at the start, and one with the status.
+//!
+//! Bodies and the texts of errors are never recorded. `redact` decides about paths and parameters.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use hyper::{Method, StatusCode};
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use super::Server;
+use super::http1::{Http1Stream, RequestHead};
+use super::listen::NO_ADDRESS;
+use crate::http::Api;
+use crate::http::request::Params;
+use crate::http::response::Response;
+use crate::log::audit::{AuditLog, timestamp};
+use agent_env::Env;
+use identity::Identities;
+
+mod identity;
+mod redact;
+
+/// Most tokens that are resolved in the background, as when a client has lost its servers. Beyond that, a request waits
+/// for its own.
+const LOOKUPS_MAX: usize = 1024;
+
+/// What the requests of an agent with an audit log share.
+pub(super) struct Auditor {
+    log: Arc<AuditLog>,
+    env: Env,
+    identities: Identities,
+    lookups: Arc<Semaphore>,
+}
+
+/// One request. Its handler and the lookup of its token share it, and the last of them writes the second record, also if
+/// it is cancelled.
+struct Operation {
+    auditor: Arc<Auditor>,
+    started_ms: u64,
+    request: Value,
+    /// See [`redact::Endpoint::after_success`].
+    whole_endpoint: Option<String>,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// Set when the first record is written.
+    auth: Option<Value>,
+    /// The time and status of the response.
+    response: Option<(u64, StatusCode)>,
+}
+
+impl Auditor {
+    pub(super) fn new(log: Arc<AuditLog>, env: Env) -> Arc<Self> {
+        Arc::new(Self {
+            log,
+            env,
+            identities: Identities::default(),
+            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
+        })
+    }
+}
+
+impl<A: Api> Server<A> {
+    /// As [`Server::respond_unaudited`], with records.
+    #[cold]
+    pub(super) fn respond_audited(
+        &self,
+        auditor: &Arc<Auditor>,
+        head: RequestHead,
+        http1: Http1Stream,
+        from: SocketAddr,
+    ) -> BoxFuture<'_, Response> {
+        let (path, query) = head.target.split_once('?').unwrap_or((&head.target, ""));
+        let params = Params::parse(query);
+        let in_header = head.token.as_ref().map_or("", |token| &token.0);
+        let token = params.non_empty("token").unwrap_or(in_header);
+        let Some(endpoint) = redact::endpoint(path, token) else {
+            return self.respond_unaudited(head, http1, from);
+        };
+        let client = http1.client_headers();
+        let mut request = json!({
+            "id": auditor.env.random.uuid(),
+            "operation": redact::text(head.method.as_str(), token),
+            "endpoint": endpoint.safe,
+            // As Go names the client of a Unix socket.
+            "remote_addr": if from == NO_ADDRESS { "@".to_owned() } else { from.to_string() },
+            "user_agent": redact::text(&client.user_agent, token),
+            "host": redact::text(&client.host, token),
+        });
+        if params.pairs().next().is_some() {
+            request["query_params"] = redact::params(&params, token).into();
+        }
+        let operation = Arc::new(Operation {
+            auditor: Arc::clone(auditor),
+            started_ms: self.unix_ms(),
+            request,
+            // `OPTIONS` succeeds for every path.
+            whole_endpoint: endpoint
+                .after_success
+                .filter(|_| head.method != Method::OPTIONS),
+            progress: Mutex::default(),
+        });
+        let mut lookup = Box::pin(Arc::clone(&operation).identify(self.api.with_token(token)));
+        Box::pin(async move {
+            // Usually the token is known here. If servers must be asked, the request does not wait: probes need none.
+            if (&mut lookup).now_or_never().is_none() {
+                match Arc::clone(&operation.auditor.lookups).try_acquire_owned() {
+                    Ok(permit) => drop(tokio::spawn(lookup.map(move |()| drop(permit)))),
+                    Err(_) => lookup.await,
+                }
+            }
+            let response = self.respond_unaudited(head, http1, from).await;
+            operation.progress().response = Some((self.unix_ms(), response.status));
+            response
+        })
+    }
+}
+
+impl Operation {
+    /// Resolves the token, and writes the first record.
+    async fn identify<A: Api>(self: Arc<Self>, api: A) {
+        let auth = self.auditor.identities.of(&api).await;
+        self.record(self.started_ms, &auth, None);
+        self.progress().auth = Some(auth);
+    }
+
+    fn progress(&self) -> std::sync::MutexGuard<'_, Progress> {
+        // Each field is set at once.
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn record(&self, unix_ms: u64, auth: &Value, response: Option<Value>) {
+        let env = &self.auditor.env;
+        let mut payload = json!({
+            "id": env.random.uuid(),
+            "version": "1",
+            "type": "HTTPEvent",
+            "timestamp": timestamp(unix_ms),
+            "auth": auth,
+            "request": self.request,
+        });
+        payload["stage"] = match response {
+            None => "OperationStart".into(),
+            Some(response) => {
+                payload["response"] = response;
+                "OperationComplete".into()
+            }
+        };
+        self.auditor.log.record(env.clock.unix_ms(), &payload);
+    }
+}
+
+impl Drop for Operation {
+    fn drop(&mut self) {
+        let Progress { auth, response } = std::mem::take(&mut *self.progress());
+        let auth = auth.unwrap_or_else(|| {
+            self.record(self.started_ms, &json!({}), None);
+            json!({})
+        });
+        let Some((unix_ms, status)) = response else {
+            let response = json!({"error": "the connection was closed before the response"});
+            return self.record(self.auditor.env.clock.unix_ms(), &auth, Some(response));
+        };
+        if let Some(whole) = self.whole_endpoint.take().filter(|_| status.is_success()) {
+            self.request["endpoint"] = whole.into();
+        }
+        self.record(unix_ms, &auth, Some(json!({"status": status.as_str()})));
+    }
+}
