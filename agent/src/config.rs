@@ -122,7 +122,8 @@ pub struct Config {
     pub dns: Dns,
     /// Port numbers.
     pub ports: Ports,
-    /// Addresses to join at start, retried until one succeeds. `HOST`, `HOST:PORT`, IPv6 in brackets. Default none.
+    /// Addresses to join at start, retried until one succeeds. `HOST`, `HOST:PORT`, IPv6 in brackets, or
+    /// the arguments of a provider, which may have secrets. Default none.
     pub retry_join: Vec<String>,
     /// Pause between two attempts of `retry_join`. At least 1 ms. Default 30s.
     pub retry_interval: Duration,

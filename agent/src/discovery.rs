@@ -1,9 +1,10 @@
-//! Addresses to join that a provider lists: `provider=k8s label_selector="app=consul"` in `retry_join`.
+//! Addresses to join that a provider lists: `provider=k8s label_selector="app=consul"` in `retry_join`. The providers of
+//! clouds are in `agent-cloud`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agent_env::Net;
+use agent_cloud::{Arguments, Search};
+use agent_env::Env;
 use agent_types::go_bool;
 
 mod kubernetes;
@@ -11,12 +12,9 @@ mod kubernetes;
 use kubernetes::{ApiServer, PodQuery};
 
 /// Providers of Consul that are not supported.
-const OTHERS: [&str; 16] = [
+const OTHERS: [&str; 13] = [
     "aliyun",
-    "aws",
-    "azure",
     "digitalocean",
-    "gce",
     "hcp",
     "linode",
     "mdns",
@@ -31,12 +29,36 @@ const OTHERS: [&str; 16] = [
 ];
 
 /// What to use in place of a provider that is not supported.
-const ALTERNATIVE: &str =
-    "use addresses, a DNS name that resolves to the servers, or provider=k8s on Kubernetes";
+const ALTERNATIVE: &str = "use addresses, a DNS name that resolves to the servers, or one of the providers aws, azure, gce and k8s";
+
+/// What an entry asks for.
+enum Provider {
+    Kubernetes(PodQuery),
+    Cloud(Box<Search>),
+}
 
 /// Whether an entry names a provider, and is no address.
 pub(crate) fn has_provider(entry: &str) -> bool {
-    entry.contains("provider=") || entry.contains("exec=")
+    entry.contains("provider=") || entry.contains("exec=") || has_secret(entry)
+}
+
+/// Whether an entry has credentials, so that no message may quote it.
+pub(crate) fn has_secret(entry: &str) -> bool {
+    Arguments::has_secret(entry)
+}
+
+/// The entries for logs and the API, without secrets.
+pub(crate) fn redacted(entries: &[String]) -> Vec<String> {
+    entries.iter().map(|entry| redact(entry)).collect()
+}
+
+fn redact(entry: &str) -> String {
+    match has_secret(entry) {
+        true => {
+            Arguments::parse(entry).map_or_else(|_| "hidden".to_owned(), |found| found.redacted())
+        }
+        false => entry.to_owned(),
+    }
 }
 
 /// Checks an entry that names a provider. Messages contain no values, which may be secrets.
@@ -47,43 +69,59 @@ pub(crate) fn check(entry: &str) -> Result<(), String> {
     parse(entry).map(drop)
 }
 
-/// The addresses in `entries`, with those that providers list now in place of their entries. Errors are logged.
-pub(crate) async fn addresses(net: &Arc<dyn Net>, entries: &[String]) -> Vec<String> {
-    let mut addresses = Vec::new();
-    for entry in entries {
-        if !has_provider(entry) {
-            addresses.push(entry.clone());
-            continue;
+/// The addresses that an entry stands for now: itself, or those that its provider lists. Errors are logged.
+pub(crate) async fn addresses(env: &Env, entry: &str) -> Vec<String> {
+    if !has_provider(entry) {
+        return vec![entry.to_owned()];
+    }
+    let provider = Arguments::parse(entry)
+        .ok()
+        .and_then(|mut found| found.take("provider"));
+    let provider = provider.unwrap_or_default();
+    // Boxed, because the task that joins lives as long as the agent.
+    match Box::pin(ask_provider(env, entry)).await {
+        Ok(found) => {
+            let servers = found.join(" ");
+            tracing::info!(target: "agent", "Discovered servers: provider={provider} servers={servers:?}");
+            found
         }
-        let found = match (parse(entry), ApiServer::of_this_pod()) {
-            (Ok(query), Ok(server)) => server.addresses(Arc::clone(net), &query).await,
-            (Err(error), _) | (_, Err(error)) => Err(error),
-        };
-        match found {
-            Ok(found) => {
-                let servers = found.join(" ");
-                tracing::info!(target: "agent", "Discovered servers: provider=k8s servers={servers:?}");
-                addresses.extend(found);
-            }
-            Err(error) => {
-                tracing::error!(target: "agent", error, "Cannot discover servers: provider=k8s");
-            }
+        Err(error) => {
+            tracing::error!(target: "agent", error, "Cannot discover servers: provider={provider}");
+            Vec::new()
         }
     }
-    addresses
 }
 
-fn parse(entry: &str) -> Result<PodQuery, String> {
-    let mut settings = pairs(entry)?;
-    match settings.remove("provider").as_deref() {
-        Some("k8s") => {}
-        Some(other) if OTHERS.contains(&other) => {
-            return Err(format!("provider={other} is not supported: {ALTERNATIVE}"));
+async fn ask_provider(env: &Env, entry: &str) -> Result<Vec<String>, String> {
+    let net = Arc::clone(&env.net);
+    match parse(entry)? {
+        Provider::Kubernetes(query) => ApiServer::of_this_pod()?.addresses(net, &query).await,
+        Provider::Cloud(search) => {
+            let found = search
+                .addresses(net, &*env.clock, &|name| std::env::var(name).ok())
+                .await?;
+            Ok(found.iter().map(ToString::to_string).collect())
         }
-        Some(other) => return Err(format!("unknown provider {other:?}: {ALTERNATIVE}")),
-        None => return Err(format!("no provider is set: {ALTERNATIVE}")),
     }
-    let mut take = |name: &str| settings.remove(name).unwrap_or_default();
+}
+
+fn parse(entry: &str) -> Result<Provider, String> {
+    let mut settings = Arguments::parse(entry)?;
+    match settings.take("provider").as_deref() {
+        Some("k8s") => pod_query(settings).map(Provider::Kubernetes),
+        Some(other) if OTHERS.contains(&other) => {
+            Err(format!("provider={other} is not supported: {ALTERNATIVE}"))
+        }
+        Some(other) => match Search::new(other, settings) {
+            Some(search) => Ok(Provider::Cloud(Box::new(search?))),
+            None => Err(format!("unknown provider {other:?}: {ALTERNATIVE}")),
+        },
+        None => Err(format!("no provider is set: {ALTERNATIVE}")),
+    }
+}
+
+fn pod_query(mut settings: Arguments) -> Result<PodQuery, String> {
+    let mut take = |name: &'static str| settings.take(name).unwrap_or_default();
     let query = PodQuery {
         namespace: match take("namespace") {
             namespace if namespace.is_empty() => "default".to_owned(),
@@ -96,7 +134,7 @@ fn parse(entry: &str) -> Result<PodQuery, String> {
             text => go_bool::parse(text).ok_or("host_network must be true or false")?,
         },
     };
-    match settings.keys().next().map(String::as_str) {
+    match settings.unknown() {
         None => Ok(query),
         Some("kubeconfig") => Err(
             "provider=k8s does not support kubeconfig: the agent uses the service account of its pod. Outside of Kubernetes, use addresses or a DNS name"
@@ -108,47 +146,51 @@ fn parse(entry: &str) -> Result<PodQuery, String> {
     }
 }
 
-/// Splits `key=value key="value with spaces"`.
-fn pairs(entry: &str) -> Result<BTreeMap<String, String>, String> {
-    let mut pairs = BTreeMap::new();
-    let mut rest = entry.trim();
-    while !rest.is_empty() {
-        let (key, after) = rest.split_once('=').ok_or("a setting has no value")?;
-        let key = key.trim();
-        let (value, after) = value(after.trim_start()).map_err(|why| format!("{key}: {why}"))?;
-        if pairs.insert(key.to_owned(), value).is_some() {
-            return Err(format!("{key} is set twice"));
-        }
-        rest = after.trim_start();
-    }
-    Ok(pairs)
-}
-
-/// Reads a value, which may be quoted. Returns it with the text after it.
-fn value(text: &str) -> Result<(String, &str), &'static str> {
-    let Some(quoted) = text.strip_prefix('"') else {
-        let end = text.find(char::is_whitespace).unwrap_or(text.len());
-        let (value, rest) = text.split_at(end);
-        return match value.contains(['=', '"']) {
-            true => Err("a value with = needs double quotes around it"),
-            false => Ok((value.to_owned(), rest)),
-        };
-    };
-    let mut value = String::new();
-    let mut chars = quoted.char_indices();
-    while let Some((at, c)) = chars.next() {
-        match c {
-            '"' => return Ok((value, &quoted[at + 1..])),
-            '\\' => value.extend(chars.next().map(|(_, c)| c)),
-            c => value.push(c),
-        }
-    }
-    Err("a quote is not closed")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn pods(entry: &str) -> PodQuery {
+        match parse(entry) {
+            Ok(Provider::Kubernetes(query)) => query,
+            _ => panic!("{entry}"),
+        }
+    }
+
+    #[test]
+    fn entries_are_shown_without_secrets() {
+        let entries = [
+            "10.0.0.1",
+            "provider=k8s namespace=a",
+            r#"secret_access_key = "a b=" provider=aws access_key_id=c session_token=d tag_value="x y""#,
+            "secret_access_key=\"a",
+        ];
+        let wanted = [
+            entries[0],
+            entries[1],
+            r#"provider=aws access_key_id=hidden secret_access_key=hidden session_token=hidden tag_value="x y""#,
+            "hidden",
+        ];
+        assert_eq!(redacted(&entries.map(str::to_owned)), wanted);
+    }
+
+    #[test]
+    fn configuration_errors_do_not_quote_secrets() {
+        for entry in [
+            "provder=aws secret_access_key=hidden",
+            "provider=aws secret_access_key={{hidden}}",
+        ] {
+            let loaded = crate::config::tests::load_text(
+                "a.hcl",
+                &format!("data_dir = \"/d\"\nretry_join = [{entry:?}]"),
+            );
+            let error = loaded.unwrap_err().to_string();
+            assert!(
+                error.contains("retry_join: ") && !error.contains("hidden"),
+                "{error}"
+            );
+        }
+    }
 
     #[test]
     fn entries_have_the_syntax_of_consul() {
@@ -159,8 +201,8 @@ mod tests {
             field_selector: "spec.nodeName!=x".into(),
             host_network: true,
         };
-        assert_eq!(parse(entry), Ok(wanted));
-        let least = parse(" provider = k8s ").unwrap();
+        assert_eq!(pods(entry), wanted);
+        let least = pods(" provider = k8s ");
         assert_eq!(
             (least.namespace.as_str(), least.host_network),
             ("default", false)
@@ -171,8 +213,8 @@ mod tests {
     fn mistakes_and_other_providers_have_a_remedy_without_secrets() {
         for (entry, wanted) in [
             (
-                "provider=aws secret_access_key=hidden",
-                "provider=aws is not supported: use addresses, a DNS name",
+                "provider=linode api_token=hidden",
+                "provider=linode is not supported: use addresses, a DNS name",
             ),
             ("provider=k9s", "unknown provider \"k9s\": use addresses"),
             ("exec=run", "no provider is set: use addresses"),

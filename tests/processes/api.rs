@@ -3,6 +3,7 @@
 mod agent_cache;
 mod bad_input;
 mod cli;
+mod cloud_join;
 mod connect;
 mod dns;
 mod federation;

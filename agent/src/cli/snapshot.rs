@@ -36,7 +36,9 @@ enum Command {
 const S3_HELP: &str = "FILE may be s3://BUCKET/KEY, an object in S3-compatible storage. The \
     credentials are read from the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY \
     and, optionally, AWS_SESSION_TOKEN. Without them, the pod's IAM role on EKS is used \
-    (AWS_WEB_IDENTITY_TOKEN_FILE or AWS_CONTAINER_CREDENTIALS_FULL_URI).";
+    (AWS_WEB_IDENTITY_TOKEN_FILE or AWS_CONTAINER_CREDENTIALS_FULL_URI), then the keys in \
+    ~/.aws/credentials (AWS_PROFILE), then with AWS_EC2_METADATA_DISABLED=false the role of the \
+    EC2 instance.";
 
 /// Title of the list of what a snapshot of Consul has and a restore leaves out.
 const LEFT_OUT: &str = "Some objects in the Consul snapshot are not supported:";

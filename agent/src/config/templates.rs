@@ -67,7 +67,7 @@ pub(super) fn expand(
 fn expand_all(key: &str, texts: Vec<String>, network: &Network) -> Result<Vec<String>, Error> {
     let mut expanded = Vec::with_capacity(texts.len());
     for text in texts {
-        if !sockaddr::is_template(&text) {
+        if !sockaddr::is_template(&text) || discovery::has_secret(&text) {
             expanded.extend(split(text));
             continue;
         }

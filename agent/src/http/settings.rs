@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::config::{Bootstrap, Cidr, Config, HttpAddress, UiConfig};
+use crate::discovery;
 use agent_acl::DefaultPolicy;
 use agent_types::duration;
 
@@ -218,10 +219,10 @@ pub(crate) fn debug_config(config: &Config, node_id: Uuid, build: Build) -> Valu
         ("RequestLimitsWriteRate", json!(config.rates.requests.write_rate.unwrap_or(f64::MAX))),
         ("RetryJoinIntervalLAN", json!(print(config.retry_interval))),
         ("RetryJoinIntervalWAN", json!(print(config.wan.retry_interval))),
-        ("RetryJoinLAN", json!(config.retry_join)),
+        ("RetryJoinLAN", json!(discovery::redacted(&config.retry_join))),
         ("RetryJoinMaxAttemptsLAN", json!(config.retry_max)),
         ("RetryJoinMaxAttemptsWAN", json!(config.wan.retry_max)),
-        ("RetryJoinWAN", json!(config.wan.retry_join)),
+        ("RetryJoinWAN", json!(discovery::redacted(&config.wan.retry_join))),
         ("Revision", json!(build.revision)),
         ("SerfAdvertiseAddrLAN", json!(tcp(config.gossip_advertise()))),
         ("SerfAdvertiseAddrWAN", json!(or_none(config.wan_advertise()))),

@@ -63,13 +63,17 @@ impl Node {
         let Some((gossip, port)) = self.pool(pool) else {
             return Answers::default();
         };
-        let addresses = discovery::addresses(&self.inner.env.net, addresses).await;
-        let attempts = addresses.iter().map(|address| async move {
-            let joined = gossip.join_nodes(address, port).await;
+        let join = |address: String| async move {
+            let joined = gossip.join_nodes(&address, port).await;
             joined.unwrap_or_else(|error| {
                 tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}");
                 Vec::new()
             })
+        };
+        // Each by itself, so that a slow provider does not delay the other entries.
+        let attempts = addresses.iter().map(|entry| async move {
+            let found = discovery::addresses(&self.inner.env, entry).await;
+            join_all(found.into_iter().map(join)).await.concat()
         });
         let nodes = join_all(attempts).await.concat();
         let own = gossip.local().id;
@@ -85,7 +89,7 @@ impl Node {
             return Answers::default();
         }
         let name = pool.to_string().to_lowercase();
-        tracing::info!(target: "agent", "({pool}) joining: {name}_addresses={addresses:?}");
+        tracing::info!(target: "agent", "({pool}) joining: {name}_addresses={:?}", discovery::redacted(addresses));
         self.join_all(pool, addresses).await
     }
 
@@ -149,6 +153,7 @@ impl Node {
             interval,
             max_attempts,
         } = retry;
+        let shown = discovery::redacted(addresses);
         let mut attempts = 1;
         while answers.others == 0 && !addresses.is_empty() {
             if answers.own && self.has_company(pool) {
@@ -158,7 +163,7 @@ impl Node {
             match (answers.own, is_last) {
                 // In Consul, joining oneself succeeds, so this agent goes on.
                 (true, true) => {
-                    tracing::warn!(target: "agent", "({pool}) max join retry exhausted: only this agent answered at {addresses:?}, so others have to join it");
+                    tracing::warn!(target: "agent", "({pool}) max join retry exhausted: only this agent answered at {shown:?}, so others have to join it");
                     return true;
                 }
                 (true, false) if attempts == 1 => {
@@ -167,7 +172,7 @@ impl Node {
                 (true, false) => {}
                 (false, true) => {
                     let why = format!(
-                        "({pool}) max join retry exhausted, exiting: tried {attempts} times {addresses:?}"
+                        "({pool}) max join retry exhausted, exiting: tried {attempts} times {shown:?}"
                     );
                     self.fail(why);
                     return false;

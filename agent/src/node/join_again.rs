@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::Node;
 use super::join::Pool;
+use crate::discovery;
 use crate::leader::peers::server_addr;
 use agent_gossip::{Member, Status};
 
@@ -32,7 +33,7 @@ impl Node {
             if !is_alone() {
                 continue;
             }
-            tracing::warn!(target: "agent", "(LAN) no server is left, joining again: lan_addresses={:?}", config.retry_join);
+            tracing::warn!(target: "agent", "(LAN) no server is left, joining again: lan_addresses={:?}", discovery::redacted(&config.retry_join));
             self.join_all(Pool::Lan, &config.retry_join).await;
         }
     }

@@ -10,7 +10,7 @@ pub(super) const GENERAL: &[&str] = &[
     "Requests beyond a [limit](limits.md) are refused at once with 429 or 503 and `Retry-After`.",
     "`limits.request_limits` and `limits.rpc_rate` refuse requests with Consul's codes and texts. Consul's agents then retry for up to 7 s; these do not.",
     "The Enterprise parameters `ns` and `partition` are refused, and `segment` has no effect.",
-    "`retry_join` takes `provider=k8s`, which finds pods with the service account of the agent's own pod. Other providers are refused: use addresses, or a DNS name that leads to the servers.",
+    "`retry_join` takes the providers [`aws`, `gce` and `azure`](cloud-auto-join.md), and `k8s`, which finds pods with the service account of the agent's own pod. Other providers are refused: use addresses, or a DNS name that resolves to the servers.",
     "`retry_join` keeps retrying while only the agent itself responds. For Consul, reaching its own address is a join.",
     "Names of nodes, services and config entries with line ends, tabs or other characters that are not printable are refused. Consul stores them, but no request path can contain them.",
 ];

@@ -14,15 +14,12 @@ use url::Url;
 
 use super::S3Flags;
 use agent_client::escape_path;
-
-mod credentials;
-mod retries;
-mod transport;
-
-use credentials::Provider;
-pub(super) use retries::Retries;
-use retries::after;
-use transport::{Answer, Headers, NoAnswer, Proxies, TIME_MAX};
+use agent_cloud::aws::amazon;
+use agent_cloud::aws::credentials::{Provider, Purpose};
+pub(super) use agent_cloud::retries::Retries;
+use agent_cloud::retries::after;
+use agent_cloud::transport::{Answer, Headers, NoAnswer, TIME_MAX, Transport};
+use agent_env::RealNet;
 
 /// Longest message of the server that is shown. The report of a Job has 4 KiB.
 const MESSAGE_CHARS_MAX: usize = 300;
@@ -32,7 +29,7 @@ pub(super) struct S3 {
     bucket: Bucket,
     credentials: Arc<Provider>,
     endpoint: String,
-    proxies: Proxies,
+    transport: Transport,
     retries: Retries,
 }
 
@@ -44,16 +41,12 @@ impl S3 {
         env: &dyn Fn(&str) -> Option<String>,
         retries: Retries,
     ) -> Result<Self, String> {
-        // A value that comes from a file often has its byte-order mark or last line end.
-        let env = |name: &str| {
-            let value = env(name)?;
-            let value = value.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
-            (!value.is_empty()).then(|| value.to_owned())
-        };
+        let env = |name: &str| agent_cloud::variable(env, name);
         let region = flags.aws_s3_region.clone().or_else(|| env("AWS_REGION"));
         let region = region.or_else(|| env("AWS_DEFAULT_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
-        let credentials = Provider::new(&env, &region)?;
+        let transport = Transport::new(Arc::new(RealNet), &env);
+        let credentials = Provider::new(&env, &region, &transport, Purpose::Snapshots)?;
         let given = flags
             .aws_s3_endpoint
             .clone()
@@ -76,7 +69,7 @@ impl S3 {
             bucket,
             credentials: Arc::new(credentials),
             endpoint,
-            proxies: Proxies::of(&env),
+            transport,
             retries,
         })
     }
@@ -235,15 +228,9 @@ impl S3 {
             // Asked for each attempt, because temporary credentials may expire between two of them.
             let credentials = self.credentials.current(&self.retries).await;
             let url = sign(&credentials.map_err(NoAnswer::without_credentials)?);
-            transport::send(
-                &self.proxies,
-                &self.endpoint,
-                &method,
-                &url,
-                headers,
-                body.clone(),
-            )
-            .await
+            self.transport
+                .send(&self.endpoint, &method, &url, headers, body.clone())
+                .await
         };
         self.retries.run(attempt).await
     }
@@ -255,16 +242,6 @@ fn signed<'a>(mut action: impl S3Action<'a>, headers: Headers<'_>) -> Url {
         action.headers_mut().insert(*name, value.clone());
     }
     action.sign(TIME_MAX)
-}
-
-/// URL of a service of Amazon in a region.
-fn amazon(service: &str, region: &str) -> String {
-    let domain = match region.split('-').next() {
-        Some("cn") => "amazonaws.com.cn",
-        Some("eusc") => "amazonaws.eu",
-        _ => "amazonaws.com",
-    };
-    format!("https://{service}.{region}.{domain}")
 }
 
 #[cfg(test)]
@@ -455,6 +432,7 @@ mod tests {
             let answer = Answer {
                 status: StatusCode::from_u16(status).expect("a status"),
                 body: Bytes::copy_from_slice(body.as_bytes()),
+                retry_after: None,
                 attempts: 1,
             };
             s3.refused("write", "k", &answer)

@@ -25,7 +25,7 @@ const NOT_CONFIGURABLE: &str = "Consul also accepts and ignores it";
 const NO_AUTO_CONFIG: &str = "this version cannot distribute configuration with a JWT: write it to the client's file, and use auto_encrypt { tls = true } for its certificate, which servers issue with auto_encrypt { allow_tls = true }";
 const NO_FILTER: &str = "this version cannot restrict access this way";
 const NO_RAFT_2: &str = "this version supports raft protocol 3 only";
-const NO_CLOUD: &str = "list addresses or a DNS name in retry_join";
+const NO_CLOUD: &str = "use provider=aws, provider=azure or provider=gce in retry_join";
 
 /// Key paths in the order of their bytes. A path includes everything below it.
 ///

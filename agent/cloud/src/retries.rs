@@ -1,4 +1,4 @@
-//! Which requests to S3 are sent again, and when.
+//! Which requests are sent again, and when.
 
 use std::time::Duration;
 
@@ -13,13 +13,15 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// Longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 
-/// Error codes of S3 and STS for problems that pass, whatever the status.
-const TEMPORARY_CODES: [&str; 10] = [
+/// Error codes of AWS for problems that pass, whatever the status.
+const TEMPORARY_CODES: [&str; 12] = [
     "ConditionalRequestConflict",
+    "EC2ThrottledException",
     "IDPCommunicationError",
     "InternalError",
     "OperationAborted",
     "RequestLimitExceeded",
+    "RequestThrottled",
     "RequestTimeout",
     "ServiceUnavailable",
     "SlowDown",
@@ -29,31 +31,44 @@ const TEMPORARY_CODES: [&str; 10] = [
 
 /// How long requests are repeated. All of them have the same effect when they are carried out twice.
 #[derive(Debug, Clone, Copy)]
-pub(in super::super) struct Retries {
-    pub(super) first_pause: Duration,
+pub struct Retries {
+    /// Pause after the first attempt.
+    pub first_pause: Duration,
     /// No attempt starts later than this after the first one.
-    pub(super) time_max: Duration,
+    pub time_max: Duration,
     /// Whether a failed connection is repeated too.
-    pub(super) connects: bool,
+    pub connects: bool,
+    /// Statuses that are transient for this server, besides the usual ones.
+    pub more_statuses: &'static [u16],
 }
 
 impl Retries {
     /// For somebody who waits for the command. The usual cause of a failed connection is a wrong address, which is
     /// reported at once.
-    pub(in super::super) const COMMAND: Self = Self {
+    pub const COMMAND: Self = Self {
         first_pause: FIRST_PAUSE,
         time_max: Duration::from_secs(60),
         connects: false,
+        more_statuses: &[],
     };
     /// For a job, which nobody starts again. The storage may be restarting.
-    pub(in super::super) const JOB: Self = Self {
+    pub const JOB: Self = Self {
         first_pause: FIRST_PAUSE,
         time_max: Duration::from_secs(300),
         connects: true,
+        more_statuses: &[],
+    };
+    /// For `retry_join`, which begins again after its own interval.
+    pub(crate) const DISCOVERY: Self = Self {
+        time_max: Duration::from_secs(15),
+        ..Self::COMMAND
     };
 
     /// Repeats a request until it has a final answer, or until the time is over.
-    pub(super) async fn run<F>(&self, send: impl Fn() -> F) -> Result<Answer, String>
+    ///
+    /// # Errors
+    /// The last attempt had no answer.
+    pub async fn run<F>(&self, send: impl Fn() -> F) -> Result<Answer, String>
     where
         F: Future<Output = Result<Answer, NoAnswer>>,
     {
@@ -65,7 +80,10 @@ impl Retries {
                 true => self.pause(attempts, began.elapsed(), &OsRandom),
                 false => None,
             };
-            let Some(pause) = pause else {
+            let asked = result.as_ref().ok().and_then(|answer| answer.retry_after);
+            let pause = pause.map(|pause| pause.max(asked.unwrap_or_default()));
+            let Some(pause) = pause.filter(|pause| began.elapsed() + *pause <= self.time_max)
+            else {
                 return match result {
                     Ok(answer) => Ok(Answer { attempts, ..answer }),
                     // What failed was not this request. The text has the number of attempts of the other one.
@@ -79,9 +97,11 @@ impl Retries {
     }
 
     /// Whether another attempt can have another result.
-    pub(super) fn is_temporary(&self, result: &Result<Answer, NoAnswer>) -> bool {
+    pub(crate) fn is_temporary(&self, result: &Result<Answer, NoAnswer>) -> bool {
         match result {
-            Ok(answer) => is_temporary(answer),
+            Ok(answer) => {
+                self.more_statuses.contains(&answer.status.as_u16()) || is_temporary(answer)
+            }
             Err(NoAnswer { stage, .. }) => match stage {
                 Stage::Credentials | Stage::Settings => false,
                 Stage::Connecting => self.connects,
@@ -92,12 +112,7 @@ impl Retries {
 
     /// Pause after that many attempts, of which the first started `elapsed` ago. `None` when the time is over. Half of
     /// the pause is random, so that clients that were refused together do not return together.
-    pub(super) fn pause(
-        &self,
-        attempts: u32,
-        elapsed: Duration,
-        random: &dyn Random,
-    ) -> Option<Duration> {
+    fn pause(&self, attempts: u32, elapsed: Duration, random: &dyn Random) -> Option<Duration> {
         let doubled = 2_u32.saturating_pow(attempts.saturating_sub(1));
         let longest = self.first_pause.saturating_mul(doubled).min(PAUSE_MAX);
         let half = longest / 2;
@@ -108,7 +123,7 @@ impl Retries {
 }
 
 /// The end of a message about a request that was sent several times.
-pub(super) fn after(attempts: u32) -> String {
+pub fn after(attempts: u32) -> String {
     match attempts {
         0 | 1 => String::new(),
         _ => format!(" (after {attempts} attempts)"),
@@ -128,13 +143,19 @@ fn is_temporary(answer: &Answer) -> bool {
             | StatusCode::SERVICE_UNAVAILABLE
             | StatusCode::GATEWAY_TIMEOUT
     );
-    let code = answer.code().unwrap_or_default();
+    let json: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    // ECS has the code in JSON, sometimes after a namespace.
+    let of_ecs = || Some(json["__type"].as_str()?.rsplit('#').next()?.to_owned());
+    let code = answer.code().or_else(of_ecs).unwrap_or_default();
+    // Compute Engine throttles with 403.
+    let reason = json["error"]["errors"][0]["reason"].as_str();
+    let is_throttled = matches!(reason, Some("rateLimitExceeded" | "userRateLimitExceeded"));
     // STS refuses valid tokens, too, while it cannot read the public keys of the cluster.
     let lacks_keys = code == "InvalidIdentityToken"
         && answer
             .text("Message")
             .is_some_and(|why| why.contains("retrieve verification key"));
-    status || lacks_keys || TEMPORARY_CODES.contains(&code.as_str())
+    status || lacks_keys || is_throttled || TEMPORARY_CODES.contains(&code.as_str())
 }
 
 #[cfg(test)]
@@ -150,6 +171,7 @@ mod tests {
             Ok(Answer {
                 status: StatusCode::from_u16(status).expect("a status"),
                 body: Bytes::from(body),
+                retry_after: None,
                 attempts: 1,
             })
         };

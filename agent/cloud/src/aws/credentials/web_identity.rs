@@ -6,13 +6,12 @@ use jiff::Timestamp;
 use url::Url;
 use url::form_urlencoded::Serializer;
 
-use super::super::amazon;
-use super::super::retries::Retries;
-use super::super::transport::{Answer, NoAnswer, Proxies};
-use super::{Env, Temporary, ask, credentials, http_url, read_token, refusal, server};
-
-/// Name of the session in Amazon's logs, unless `AWS_ROLE_SESSION_NAME` is set.
-const SESSION: &str = "consul-snapshot";
+use super::{Temporary, credentials};
+use crate::Variables;
+use crate::api::{ask, http_url, read_token, refusal, server};
+use crate::aws::amazon;
+use crate::retries::Retries;
+use crate::transport::{Answer, NoAnswer, Transport};
 
 /// Regions in which `AWS_STS_REGIONAL_ENDPOINTS=legacy` selects the global endpoint. Amazon's SDKs have the same list.
 const GLOBAL_REGIONS: [&str; 15] = [
@@ -35,7 +34,6 @@ const GLOBAL_REGIONS: [&str; 15] = [
 
 /// A role, and the file with the token that allows to assume it.
 pub(super) struct WebIdentity {
-    proxies: Proxies,
     pub(super) arn: String,
     token_file: String,
     session: String,
@@ -43,8 +41,12 @@ pub(super) struct WebIdentity {
 }
 
 impl WebIdentity {
-    /// Reads the settings. `None` if no token file is set.
-    pub(super) fn new(env: Env<'_>, bucket_region: &str) -> Result<Option<Self>, String> {
+    /// Reads the settings. `None` if no token file is set. `session` is the default name in Amazon's logs.
+    pub(super) fn new(
+        env: Variables<'_>,
+        service_region: &str,
+        session: &str,
+    ) -> Result<Option<Self>, String> {
         let Some(token_file) = env("AWS_WEB_IDENTITY_TOKEN_FILE") else {
             return Ok(None);
         };
@@ -54,25 +56,28 @@ impl WebIdentity {
         Ok(Some(Self {
             arn,
             token_file,
-            session: env("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| SESSION.to_owned()),
-            url: url(env, bucket_region)?,
-            proxies: Proxies::of(env),
+            session: env("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| session.to_owned()),
+            url: url(env, service_region)?,
         }))
     }
 
     /// Gets credentials of the role.
-    pub(super) async fn assume(&self, retries: &Retries) -> Result<Temporary, String> {
+    pub(super) async fn assume(
+        &self,
+        transport: &Transport,
+        retries: &Retries,
+    ) -> Result<Temporary, String> {
         let failed = |why: String| {
             format!(
                 "cannot assume the role {} (AWS_ROLE_ARN) with the token in {} (AWS_WEB_IDENTITY_TOKEN_FILE): {why}",
                 self.arn, self.token_file
             )
         };
-        let answer = retries.run(|| self.send()).await.map_err(failed)?;
+        let answer = retries.run(|| self.send(transport)).await.map_err(failed)?;
         self.issued(&answer).map_err(failed)
     }
 
-    async fn send(&self) -> Result<Answer, NoAnswer> {
+    async fn send(&self, transport: &Transport) -> Result<Answer, NoAnswer> {
         let token = read_token(&self.token_file).map_err(NoAnswer::without_credentials)?;
         let body = Serializer::new(String::new())
             .append_pair("Action", "AssumeRoleWithWebIdentity")
@@ -84,7 +89,7 @@ impl WebIdentity {
         let form = "application/x-www-form-urlencoded".to_owned();
         let headers = [("content-type", form)];
         ask(
-            &self.proxies,
+            transport,
             Method::POST,
             &self.url,
             &headers,
@@ -120,14 +125,14 @@ impl WebIdentity {
 }
 
 /// URL of the token service.
-fn url(env: Env<'_>, bucket_region: &str) -> Result<Url, String> {
+fn url(env: Variables<'_>, service_region: &str) -> Result<Url, String> {
     for name in ["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"] {
         if let Some(text) = env(name) {
             return http_url(name, &text);
         }
     }
     let region = env("AWS_REGION").or_else(|| env("AWS_DEFAULT_REGION"));
-    let region = region.as_deref().unwrap_or(bucket_region);
+    let region = region.as_deref().unwrap_or(service_region);
     let is_legacy = env("AWS_STS_REGIONAL_ENDPOINTS").as_deref() == Some("legacy");
     let url = match is_legacy && GLOBAL_REGIONS.contains(&region) {
         true => "https://sts.amazonaws.com".to_owned(),

@@ -27,7 +27,12 @@ fn provider(set: &[(&str, &str)]) -> Result<Provider, String> {
         let found = set.iter().find(|(known, _)| *known == name);
         found.map(|(_, value)| (*value).to_owned())
     };
-    Provider::new(&env, "eu-west-1")
+    Provider::new(
+        &env,
+        "eu-west-1",
+        &crate::testing::transport(),
+        Purpose::Snapshots,
+    )
 }
 
 /// A server with these answers, a file with the token `first-token`, and a source that uses both.
@@ -94,6 +99,9 @@ async fn sources_are_chosen_in_the_order_of_amazons_sdks() {
     assert!(chosen(&[container, on_ecs]).contains("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"));
     assert!(chosen(&[container, role, file]).contains(ARN));
     assert!(chosen(&[container, role, file, key, secret]).contains("AWS_ACCESS_KEY_ID"));
+    let on_ec2 = (instance::DISABLED, "false");
+    assert!(chosen(&[on_ec2]).contains("the instance's role"));
+    assert!(chosen(&[on_ec2, container]).contains("AWS_CONTAINER_CREDENTIALS_FULL_URI"));
     let keys = provider(&[key, secret, session]).expect("usable");
     let keys = keys.current(&RETRIES).await.expect("nothing is asked");
     assert_eq!((keys.key(), keys.secret()), ("k", "s"));

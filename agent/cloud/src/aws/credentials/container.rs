@@ -5,13 +5,14 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use hyper::Method;
 use hyper::header::HeaderValue;
-use jiff::Timestamp;
 use serde::Deserialize;
 use url::{Host, Url};
 
-use super::super::retries::Retries;
-use super::super::transport::{Answer, NoAnswer, Proxies};
-use super::{Env, Temporary, ask, credentials, http_url, read_token, refusal, server};
+use super::{Issued, Temporary};
+use crate::Variables;
+use crate::api::{ask, http_url, read_token, refusal, server};
+use crate::retries::Retries;
+use crate::transport::{Answer, NoAnswer, Transport};
 
 /// Variable with the URL of the endpoint.
 const URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
@@ -41,16 +42,6 @@ enum Token {
     File(String),
 }
 
-/// Credentials as the endpoint writes them.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Issued {
-    access_key_id: String,
-    secret_access_key: String,
-    token: Option<String>,
-    expiration: Option<Timestamp>,
-}
-
 /// A refusal, if it is JSON.
 #[derive(Deserialize)]
 struct Refused {
@@ -62,7 +53,7 @@ struct Refused {
 
 impl ContainerEndpoint {
     /// Reads the settings. `None` if no endpoint is set.
-    pub(super) fn new(env: Env<'_>) -> Result<Option<Self>, String> {
+    pub(super) fn new(env: Variables<'_>) -> Result<Option<Self>, String> {
         // As in Amazon's SDKs, the path on ECS takes precedence.
         let on_ecs = env(RELATIVE_URI);
         let on_ecs = on_ecs.map(|path| (RELATIVE_URI, format!("http://{ECS}{path}")));
@@ -89,13 +80,17 @@ impl ContainerEndpoint {
     }
 
     /// Gets credentials.
-    pub(super) async fn read(&self, retries: &Retries) -> Result<Temporary, String> {
+    pub(super) async fn read(
+        &self,
+        transport: &Transport,
+        retries: &Retries,
+    ) -> Result<Temporary, String> {
         let failed = |why: String| format!("no credentials from {}: {why}", self.variable);
-        let answer = retries.run(|| self.send()).await.map_err(failed)?;
+        let answer = retries.run(|| self.send(transport)).await.map_err(failed)?;
         self.issued(&answer).map_err(failed)
     }
 
-    async fn send(&self) -> Result<Answer, NoAnswer> {
+    async fn send(&self, transport: &Transport) -> Result<Answer, NoAnswer> {
         let token = self
             .current_token()
             .map_err(NoAnswer::without_credentials)?;
@@ -103,7 +98,7 @@ impl ContainerEndpoint {
         let headers: Vec<_> = header.collect();
         let token = token.as_deref();
         ask(
-            &Proxies::default(),
+            transport,
             Method::GET,
             &self.url,
             &headers,
@@ -149,14 +144,7 @@ impl ContainerEndpoint {
                 server(&self.url)
             )
         })?;
-        Ok(Temporary {
-            credentials: credentials(
-                issued.access_key_id,
-                issued.secret_access_key,
-                issued.token.filter(|token| !token.is_empty()),
-            ),
-            expires: issued.expiration,
-        })
+        Ok(issued.into())
     }
 }
 

@@ -1,28 +1,31 @@
-//! Sends one request to an S3 server, or to a source of credentials for it, over a connection of its own.
+//! Sends one request to S3, to the API of a cloud or to a source of credentials, over a connection of its own.
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
+use hyper::header::RETRY_AFTER;
 use hyper::{Method, Request, StatusCode};
 use quick_xml::Reader;
 use quick_xml::escape::unescape;
 use quick_xml::events::Event;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio_rustls::rustls::ClientConfig;
 use url::Url;
 
 use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_client::fetch::Fetch;
 use agent_client::tls::ClientTls;
 use agent_client::with_causes;
-use agent_env::{BoxStream, RealNet};
+use agent_env::{BoxStream, Net};
 
 /// Longest time for one request, including its body.
-pub(super) const TIME_MAX: Duration = Duration::from_secs(600);
+pub const TIME_MAX: Duration = Duration::from_secs(600);
 /// Longest time to connect.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 /// Longest time without a byte in either direction.
@@ -31,24 +34,28 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// Headers of a request, which are part of its signature.
-pub(super) type Headers<'a> = &'a [(&'static str, String)];
+pub type Headers<'a> = &'a [(&'static str, String)];
 
 /// A response with its whole body.
-pub(super) struct Answer {
-    pub(super) status: StatusCode,
-    pub(super) body: Bytes,
+pub struct Answer {
+    /// The status.
+    pub status: StatusCode,
+    /// The body.
+    pub body: Bytes,
+    /// The header `Retry-After`, if it has seconds.
+    pub retry_after: Option<Duration>,
     /// Number of times that the request was sent.
-    pub(super) attempts: u32,
+    pub attempts: u32,
 }
 
 impl Answer {
     /// The error code in the XML body of an error response.
-    pub(super) fn code(&self) -> Option<String> {
+    pub fn code(&self) -> Option<String> {
         self.word("Code")
     }
 
     /// The region or the host in an error response about a wrong region.
-    pub(super) fn right_place(&self) -> Option<String> {
+    pub fn right_place(&self) -> Option<String> {
         self.word("Region").or_else(|| self.word("Endpoint"))
     }
 
@@ -59,7 +66,7 @@ impl Answer {
     }
 
     /// The text in the first XML element of that name, unless it is empty.
-    pub(super) fn text(&self, element: &str) -> Option<String> {
+    pub fn text(&self, element: &str) -> Option<String> {
         let body = String::from_utf8_lossy(&self.body);
         let mut reader = Reader::from_str(&body);
         loop {
@@ -79,7 +86,7 @@ impl Answer {
 
 /// How far a request without an answer came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub enum Stage {
     /// There are no credentials to sign the request with.
     Credentials,
     /// TLS cannot be set up, or does not trust the server.
@@ -92,83 +99,138 @@ pub(super) enum Stage {
 
 /// Why a request has no answer.
 #[derive(Debug)]
-pub(super) struct NoAnswer {
-    pub(super) stage: Stage,
-    pub(super) text: String,
+pub struct NoAnswer {
+    /// How far it came.
+    pub stage: Stage,
+    /// The sentence for users.
+    pub text: String,
 }
 
 impl NoAnswer {
     /// The request was not sent, because there are no credentials for it.
-    pub(super) fn without_credentials(text: String) -> Self {
+    pub fn without_credentials(text: String) -> Self {
         let stage = Stage::Credentials;
         Self { stage, text }
     }
 }
 
-/// The proxy variables of the environment.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Proxies(Vec<(String, String)>);
-
-impl Proxies {
-    pub(super) fn of(env: &dyn Fn(&str) -> Option<String>) -> Self {
-        let names = ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].into_iter();
-        let names = names.flat_map(|name| [name.to_owned(), name.to_lowercase()]);
-        Self(
-            names
-                .filter_map(|name| env(&name).map(|value| (name, value)))
-                .collect(),
-        )
-    }
-
-    fn get(&self, name: &str) -> Option<String> {
-        let (_, value) = self.0.iter().find(|(known, _)| known == name)?;
-        Some(value.clone())
-    }
+/// The way to servers, and the limits of a request. Cloning is cheap.
+#[derive(Clone)]
+pub struct Transport {
+    net: Arc<dyn Net>,
+    /// The proxy variables of the environment.
+    proxies: Arc<[(String, String)]>,
+    /// Loaded for the first request that needs it.
+    tls: Arc<OnceLock<Arc<ClientConfig>>>,
+    time_max: Duration,
+    body_bytes_max: usize,
 }
 
-/// Sends a request. `endpoint` names the server in errors.
-pub(super) async fn send(
-    proxies: &Proxies,
-    endpoint: &str,
-    method: &Method,
-    url: &Url,
-    headers: Headers<'_>,
-    body: Bytes,
-) -> Result<Answer, NoAnswer> {
-    let fetch = Fetch {
-        net: &RealNet,
-        // SSL_CERT_FILE replaces the system's CA certificates if it is set.
-        tls: &|| ClientTls::default().load(),
-        server_name: None,
-        proxies: Some(&|name| proxies.get(name)),
-        // The signature is for this URL.
-        follows_redirects: false,
-        user_agent: crate::USER_AGENT,
-    };
-    let mut request = Request::builder().method(method).uri(url.as_str());
-    for (name, value) in headers {
-        request = request.header(*name, value);
+impl Transport {
+    /// Uses the proxies of the environment, and has limits that suit a snapshot.
+    pub fn new(net: Arc<dyn Net>, env: crate::Variables<'_>) -> Self {
+        let names = ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].into_iter();
+        let names = names.flat_map(|name| [name.to_owned(), name.to_lowercase()]);
+        Self {
+            net,
+            proxies: names
+                .filter_map(|name| env(&name).map(|value| (name, value)))
+                .collect(),
+            tls: Arc::default(),
+            time_max: TIME_MAX,
+            body_bytes_max: ARCHIVE_BYTES_MAX,
+        }
     }
-    let request = request.body(body).map_err(|error| NoAnswer {
-        stage: Stage::Settings,
-        text: format!("{endpoint}: {error}"),
-    })?;
-    let connected = timeout(CONNECT_TIME_MAX, fetch.connect(request.uri())).await;
-    let connected = connected.unwrap_or_else(|_| Err(io::Error::other("no answer")));
-    let stream = connected.map_err(|error| NoAnswer {
-        stage: match error.kind() {
-            ErrorKind::InvalidData | ErrorKind::InvalidInput => Stage::Settings,
-            _ => Stage::Connecting,
-        },
-        text: format!("cannot connect to {endpoint}: {error}"),
-    })?;
-    let lost = |text: String| NoAnswer {
-        stage: Stage::Connected,
-        text: format!("{endpoint}: {text}"),
-    };
-    match timeout(TIME_MAX, exchange(&fetch, stream, request)).await {
-        Ok(answer) => answer.map_err(|error| lost(with_causes(&*error))),
-        Err(_) => Err(lost(format!("no answer within {} s", TIME_MAX.as_secs()))),
+
+    /// The same without proxies.
+    pub(crate) fn direct(&self) -> Self {
+        Self {
+            proxies: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    /// The same with other limits for the time of a request and the body of its response.
+    pub(crate) fn limited(self, time_max: Duration, body_bytes_max: usize) -> Self {
+        Self {
+            time_max,
+            body_bytes_max,
+            ..self
+        }
+    }
+
+    /// Sends a request. `endpoint` names the server in errors.
+    ///
+    /// # Errors
+    /// There is no whole response.
+    pub async fn send(
+        &self,
+        endpoint: &str,
+        method: &Method,
+        url: &Url,
+        headers: Headers<'_>,
+        body: Bytes,
+    ) -> Result<Answer, NoAnswer> {
+        let fetch = Fetch {
+            net: &*self.net,
+            tls: &|| self.tls(),
+            server_name: None,
+            proxies: Some(&|name| self.proxy_variable(name)),
+            // Signatures and tokens are for this URL.
+            follows_redirects: false,
+            user_agent: concat!("consulcluster/", env!("CARGO_PKG_VERSION")),
+        };
+        let mut request = Request::builder().method(method).uri(url.as_str());
+        for (name, value) in headers {
+            request = request.header(*name, value);
+        }
+        let request = request.body(body).map_err(|error| NoAnswer {
+            stage: Stage::Settings,
+            text: format!("{endpoint}: {error}"),
+        })?;
+        let connected = timeout(
+            CONNECT_TIME_MAX.min(self.time_max),
+            fetch.connect(request.uri()),
+        )
+        .await;
+        let connected = connected.unwrap_or_else(|_| Err(io::Error::other("no answer")));
+        let stream = connected.map_err(|error| NoAnswer {
+            stage: match error.kind() {
+                ErrorKind::InvalidData | ErrorKind::InvalidInput => Stage::Settings,
+                _ => Stage::Connecting,
+            },
+            text: format!("cannot connect to {endpoint}: {error}"),
+        })?;
+        let lost = |text: String| NoAnswer {
+            stage: Stage::Connected,
+            text: format!("{endpoint}: {text}"),
+        };
+        match timeout(
+            self.time_max,
+            exchange(&fetch, stream, request, self.body_bytes_max),
+        )
+        .await
+        {
+            Ok(answer) => answer.map_err(|error| lost(with_causes(&*error))),
+            Err(_) => Err(lost(format!(
+                "no answer within {} s",
+                self.time_max.as_secs()
+            ))),
+        }
+    }
+
+    fn tls(&self) -> Result<Arc<ClientConfig>, agent_client::tls::Error> {
+        if let Some(loaded) = self.tls.get() {
+            return Ok(Arc::clone(loaded));
+        }
+        // SSL_CERT_FILE replaces the system's CA certificates if it is set.
+        let loaded = ClientTls::default().load()?;
+        Ok(Arc::clone(self.tls.get_or_init(|| loaded)))
+    }
+
+    fn proxy_variable(&self, name: &str) -> Option<String> {
+        let (_, value) = self.proxies.iter().find(|(known, _)| known == name)?;
+        Some(value.clone())
     }
 }
 
@@ -176,13 +238,18 @@ async fn exchange(
     fetch: &Fetch<'_>,
     stream: BoxStream,
     request: Request<Bytes>,
+    body_bytes_max: usize,
 ) -> Result<Answer, Box<dyn std::error::Error + Send + Sync>> {
     let stream = SilenceLimit::new(stream, SILENCE_MAX);
     let method = request.method().clone();
     let response = fetch.send_over(Box::new(stream), request).await?;
     let status = response.status();
+    let seconds = response
+        .headers()
+        .get(RETRY_AFTER)
+        .and_then(|value| value.to_str().ok()?.parse::<u32>().ok());
     let most = match status.is_success() {
-        true => ARCHIVE_BYTES_MAX,
+        true => body_bytes_max,
         false => ERROR_BYTES_MAX,
     };
     let body = Limited::new(response.into_body(), most)
@@ -192,6 +259,7 @@ async fn exchange(
     let mut answer = Answer {
         status,
         body,
+        retry_after: seconds.map(|seconds| Duration::from_secs(seconds.into())),
         attempts: 1,
     };
     // S3 sends the status of a copy before it is complete, so the body may still be an error.
@@ -273,6 +341,7 @@ mod tests {
         let answer = |body: &'static str| Answer {
             status: StatusCode::OK,
             body: Bytes::from_static(body.as_bytes()),
+            retry_after: None,
             attempts: 1,
         };
         for (xml, text) in [

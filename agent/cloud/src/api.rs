@@ -1,0 +1,263 @@
+//! What the APIs of the clouds have in common: requests with retries, refusals, OAuth tokens and URLs.
+
+use std::time::Duration;
+
+use hyper::Method;
+use jiff::Timestamp;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use url::form_urlencoded::{self, Serializer};
+use url::{Host, Url};
+
+use crate::retries::{Retries, after};
+use crate::transport::{Answer, Headers, NoAnswer, Transport};
+use agent_env::{Clock, text_file};
+
+/// Time limit of one request to an API.
+pub(crate) const TIME_MAX: Duration = Duration::from_secs(20);
+/// Largest page of a list.
+pub(crate) const PAGE_BYTES_MAX: usize = 32 << 20;
+/// Most pages of one list.
+pub(crate) const PAGES_MAX: usize = 1000;
+/// Time limit of one request to the metadata service of an instance. Elsewhere, its address is usually silent.
+const METADATA_TIME_MAX: Duration = Duration::from_secs(5);
+/// Largest response of a metadata service.
+const METADATA_BYTES_MAX: usize = 1 << 20;
+/// Longest part of somebody else's message in an error, in characters.
+const MESSAGE_CHARS_MAX: usize = 500;
+
+pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
+
+/// What one search uses.
+#[derive(Clone)]
+pub(crate) struct Context<'a> {
+    pub(crate) transport: Transport,
+    pub(crate) retries: Retries,
+    pub(crate) clock: &'a dyn Clock,
+    /// Finds an environment variable. An empty one counts as not set.
+    pub(crate) env: &'a (dyn Fn(&str) -> Option<String> + Sync),
+}
+
+impl Context<'_> {
+    pub(crate) fn now(&self) -> Timestamp {
+        Timestamp::from_millisecond(self.clock.unix_ms().cast_signed()).unwrap_or(Timestamp::MAX)
+    }
+
+    /// The context for the metadata service of this instance.
+    pub(crate) fn for_metadata(&self) -> Self {
+        Self {
+            transport: for_metadata(&self.transport),
+            ..self.clone()
+        }
+    }
+
+    /// Sends a request until it has a final answer, which must be a success. `secret` is the one in the request.
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        url: &Url,
+        headers: Headers<'_>,
+        body: &str,
+        secret: Option<&str>,
+    ) -> Result<Answer, String> {
+        let attempt = || {
+            ask(
+                &self.transport,
+                method.clone(),
+                url,
+                headers,
+                body.to_owned(),
+                secret,
+            )
+        };
+        successful(url, self.retries.run(attempt).await?)
+    }
+
+    /// Gets JSON with a bearer token.
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        url: &Url,
+        token: &str,
+    ) -> Result<T, String> {
+        let headers = [("authorization", format!("Bearer {token}"))];
+        json(
+            url,
+            &self
+                .send(Method::GET, url, &headers, "", Some(token))
+                .await?,
+        )
+    }
+
+    /// Gets an access token from an OAuth 2.0 token endpoint. `secret` is the field that proves the identity.
+    pub(crate) async fn access_token(
+        &self,
+        url: &Url,
+        fields: &[(&str, &str)],
+        secret: (&str, &str),
+    ) -> Result<String, String> {
+        let body = form(fields.iter().copied().chain([secret]));
+        let headers = [("content-type", FORM.to_owned())];
+        access_token(
+            url,
+            &self
+                .send(Method::POST, url, &headers, &body, Some(secret.1))
+                .await?,
+        )
+    }
+}
+
+/// The transport to a metadata service, which no proxy could reach.
+pub(crate) fn for_metadata(transport: &Transport) -> Transport {
+    transport
+        .direct()
+        .limited(METADATA_TIME_MAX, METADATA_BYTES_MAX)
+}
+
+/// Sends a request once. `token` is the secret in it.
+pub(crate) async fn ask(
+    transport: &Transport,
+    method: Method,
+    url: &Url,
+    headers: Headers<'_>,
+    body: String,
+    token: Option<&str>,
+) -> Result<Answer, NoAnswer> {
+    let mut answer = transport
+        .send(&server(url), &method, url, headers, body.into())
+        .await?;
+    if let Some(token) = token
+        && !answer.status.is_success()
+    {
+        // A refusal may repeat what it refuses, and is shown.
+        let encoded: String = form_urlencoded::byte_serialize(token.as_bytes()).collect();
+        let text = String::from_utf8_lossy(&answer.body).replace(token, "...");
+        answer.body = text.replace(&encoded, "...").into();
+    }
+    Ok(answer)
+}
+
+/// Turns an answer that is no success into its sentence.
+pub(crate) fn successful(url: &Url, answer: Answer) -> Result<Answer, String> {
+    if answer.status.is_success() {
+        return Ok(answer);
+    }
+    let json: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let first = |places: &[&str]| {
+        places
+            .iter()
+            .find_map(|place| Some(json.pointer(place)?.as_str()?.to_owned()))
+    };
+    let code =
+        first(&["/error/status", "/error/code", "/error", "/__type"]).or_else(|| answer.code());
+    let message = first(&["/error/message", "/error_description", "/message"])
+        .or_else(|| answer.text("Message"));
+    Err(refusal(url, &answer, code.as_deref(), message.as_deref()))
+}
+
+/// The sentence about a server that refused, in its own words.
+pub(crate) fn refusal(
+    url: &Url,
+    answer: &Answer,
+    code: Option<&str>,
+    message: Option<&str>,
+) -> String {
+    let mut text = format!("{} answered {}", server(url), answer.status.as_u16());
+    for (separator, part) in [(" ", code), (": ", message)] {
+        // The operator shows the last line of the output.
+        let words: Vec<&str> = part.unwrap_or_default().split_whitespace().collect();
+        if !words.is_empty() {
+            text.push_str(separator);
+            text.extend(words.join(" ").chars().take(MESSAGE_CHARS_MAX));
+        }
+    }
+    text + &after(answer.attempts)
+}
+
+/// Parses a JSON body. The parser's own message could quote a secret.
+pub(crate) fn json<T: DeserializeOwned>(url: &Url, answer: &Answer) -> Result<T, String> {
+    serde_json::from_slice(&answer.body).map_err(|_| unexpected(url))
+}
+
+pub(crate) fn unexpected(url: &Url) -> String {
+    format!(
+        "the response of {} does not have the format of this API: check the endpoint",
+        server(url)
+    )
+}
+
+pub(crate) fn too_many_pages(url: &Url) -> String {
+    format!(
+        "the list of {} has more than {PAGES_MAX} pages: narrow the search",
+        server(url)
+    )
+}
+
+/// The token in a response of OAuth 2.0.
+pub(crate) fn access_token(url: &Url, answer: &Answer) -> Result<String, String> {
+    #[derive(Deserialize)]
+    struct Issued {
+        access_token: String,
+    }
+    json(url, answer).map(|Issued { access_token }| access_token)
+}
+
+pub(crate) fn form<'a>(fields: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+    Serializer::new(String::new()).extend_pairs(fields).finish()
+}
+
+/// Reads a token from a file. This happens for each request, because the kubelet replaces the token before it expires.
+/// Errors do not name the file.
+pub(crate) fn read_token(file: &str) -> Result<String, String> {
+    let text = text_file::read(file).map_err(|error| match error {
+        text_file::Error::Read { source, .. } => source.to_string(),
+        text_file::Error::NotText { source, .. } => source.to_string(),
+        text_file::Error::TooLarge { .. } => "the file is too large for a token".to_owned(),
+    })?;
+    match text.trim() {
+        "" => Err("the file is empty".to_owned()),
+        token => Ok(token.to_owned()),
+    }
+}
+
+/// Parses the URL in a variable or an argument.
+pub(crate) fn http_url(name: &str, text: &str) -> Result<Url, String> {
+    let url = Url::parse(text).ok();
+    url.filter(|url| matches!(url.scheme(), "http" | "https"))
+        .ok_or_else(|| format!("{name} is no URL that begins with http:// or https://"))
+}
+
+/// Refuses a URL to which secrets would travel over the network in plain text.
+pub(crate) fn confidential(name: &str, url: Url) -> Result<Url, String> {
+    let is_local = match url.host() {
+        Some(Host::Domain(name)) => name == "localhost",
+        Some(Host::Ipv4(ip)) => ip.is_loopback(),
+        Some(Host::Ipv6(ip)) => ip.is_loopback(),
+        None => false,
+    };
+    match is_local || url.scheme() == "https" {
+        true => Ok(url),
+        false => Err(format!(
+            "{name} names {}: use https, unless it is this machine",
+            server(&url)
+        )),
+    }
+}
+
+/// A URL below another one. Segments and parameters are escaped.
+pub(crate) fn below(base: &Url, segments: &[&str], query: &[(&str, &str)]) -> Url {
+    let mut url = base.clone();
+    // Only URLs without a host have no segments.
+    if let Ok(mut path) = url.path_segments_mut() {
+        path.pop_if_empty().extend(segments);
+    }
+    if !query.is_empty() {
+        url.query_pairs_mut().extend_pairs(query);
+    }
+    url
+}
+
+/// Scheme, host and port of a URL. Its other parts may be secret.
+pub(crate) fn server(url: &Url) -> String {
+    url.origin().ascii_serialization()
+}

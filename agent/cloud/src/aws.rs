@@ -1,0 +1,243 @@
+//! `provider=aws`: the instances of EC2 or the tasks of ECS that have a tag.
+
+use std::net::IpAddr;
+
+use hyper::Method;
+use serde::Deserialize;
+use url::Url;
+
+use crate::Arguments;
+use crate::api::{self, Context};
+use crate::transport::{Answer, Headers, NoAnswer};
+use credentials::{Provider, Purpose};
+use instance::InstanceMetadata;
+
+pub mod credentials;
+mod ec2;
+mod ecs;
+mod instance;
+mod signature;
+#[cfg(test)]
+mod tests;
+
+/// The arguments of `provider=aws`.
+pub(crate) struct Search {
+    region: Option<String>,
+    tag: Tag,
+    service: Service,
+    keys: Option<rusty_s3::Credentials>,
+    endpoint: Option<Url>,
+}
+
+struct Tag {
+    key: String,
+    value: String,
+}
+
+enum Service {
+    Ec2(ec2::AddressType),
+    Ecs {
+        cluster: Option<String>,
+        family: Option<String>,
+    },
+}
+
+impl Search {
+    pub(crate) fn new(mut arguments: Arguments) -> Result<Self, String> {
+        let region = arguments
+            .take("region")
+            .map(|text| region("region", &text))
+            .transpose()?;
+        let (key, value) = (arguments.take("tag_key"), arguments.take("tag_value"));
+        let address_type = ec2::AddressType::parse(arguments.take("addr_type").as_deref())?;
+        let (cluster, family) = (arguments.take("ecs_cluster"), arguments.take("ecs_family"));
+        let service = arguments.take("service");
+        let keys = arguments.take_pair("access_key_id", "secret_access_key");
+        let (token, endpoint) = (arguments.take("session_token"), arguments.take_endpoint()?);
+        // First, because a misspelled name also leaves an argument missing.
+        arguments.finish()?;
+        let service = match service.as_deref() {
+            None | Some("ec2") if cluster.is_some() || family.is_some() => {
+                return Err("ecs_cluster and ecs_family need service=ecs".to_owned());
+            }
+            None | Some("ec2") => Service::Ec2(address_type),
+            Some("ecs") if address_type == ec2::AddressType::PrivateV4 => {
+                Service::Ecs { cluster, family }
+            }
+            Some("ecs") => return Err("service=ecs has only addr_type=private_v4".to_owned()),
+            Some(_) => return Err("service must be ec2 or ecs".to_owned()),
+        };
+        let keys = match (keys?, token) {
+            (Some((key, secret)), token) => Some(credentials::credentials(key, secret, token)),
+            (None, Some(_)) => {
+                return Err("session_token needs access_key_id and secret_access_key".to_owned());
+            }
+            (None, None) => None,
+        };
+        let key = key.ok_or("set tag_key and tag_value to the tag of the servers")?;
+        let tag = Tag {
+            key,
+            value: value.unwrap_or_default(),
+        };
+        Ok(Self {
+            region,
+            tag,
+            service,
+            keys,
+            endpoint,
+        })
+    }
+
+    pub(crate) async fn addresses(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, String> {
+        let region = match &self.region {
+            Some(region) => region.clone(),
+            None => own_region(context).await?,
+        };
+        let credentials = match &self.keys {
+            Some(keys) => Provider::fixed(keys.clone(), &context.transport),
+            None => Provider::new(context.env, &region, &context.transport, Purpose::Discovery)?,
+        };
+        let service = match self.service {
+            Service::Ec2(_) => "ec2",
+            Service::Ecs { .. } => "ecs",
+        };
+        let url = match &self.endpoint {
+            Some(url) => url.clone(),
+            None => endpoint(context.env, service, &region)?,
+        };
+        let client = Client {
+            context,
+            credentials,
+            url,
+            service,
+            region,
+        };
+        match &self.service {
+            Service::Ec2(address_type) => ec2::addresses(&client, &self.tag, *address_type).await,
+            Service::Ecs { cluster, family } => {
+                ecs::addresses(&client, &self.tag, cluster.as_deref(), family.as_deref()).await
+            }
+        }
+    }
+}
+
+/// Sends signed requests to one service in one region.
+struct Client<'a> {
+    context: &'a Context<'a>,
+    credentials: Provider,
+    url: Url,
+    service: &'static str,
+    region: String,
+}
+
+impl Client<'_> {
+    /// Calls an action, which must succeed.
+    async fn call(&self, action: &str, headers: Headers<'_>, body: &str) -> Result<Answer, String> {
+        let Context {
+            transport, retries, ..
+        } = self.context;
+        let attempt = || async {
+            let keys = self.credentials.current(retries).await;
+            let keys = keys.map_err(NoAnswer::without_credentials)?;
+            let scope = signature::Scope {
+                service: self.service,
+                region: &self.region,
+                time: self.context.now(),
+            };
+            let headers = signature::sign_post(&keys, &scope, &self.url, headers, body);
+            api::ask(
+                transport,
+                Method::POST,
+                &self.url,
+                &headers,
+                body.to_owned(),
+                keys.token(),
+            )
+            .await
+        };
+        let answer = retries.run(attempt).await?;
+        api::successful(&self.url, answer)
+            .map_err(|why| format!("{}:{action} failed: {why}", self.service))
+    }
+}
+
+/// The region of this task or instance, as in go-discover; without metadata, that of the environment.
+async fn own_region(context: &Context<'_>) -> Result<String, String> {
+    let found = match (context.env)("ECS_CONTAINER_METADATA_URI_V4") {
+        Some(url) => region_of_task(context, &url).await,
+        None => {
+            let metadata = InstanceMetadata::new(context.env, &context.transport);
+            async { metadata?.region(&context.retries).await }.await
+        }
+    };
+    let configured = || (context.env)("AWS_REGION").or_else(|| (context.env)("AWS_DEFAULT_REGION"));
+    let found = found.or_else(|why| {
+        configured().ok_or(format!("the region is unknown, set region=REGION: {why}"))
+    })?;
+    region("the region of the metadata or of AWS_REGION", &found)
+}
+
+async fn region_of_task(context: &Context<'_>, url: &str) -> Result<String, String> {
+    #[derive(Deserialize)]
+    struct Task {
+        /// `arn:aws:ecs:REGION:ACCOUNT:task/...`
+        #[serde(rename = "TaskARN")]
+        arn: String,
+    }
+    let url = api::below(
+        &api::http_url("ECS_CONTAINER_METADATA_URI_V4", url)?,
+        &["task"],
+        &[],
+    );
+    let answer = context
+        .for_metadata()
+        .send(Method::GET, &url, &[], "", None)
+        .await?;
+    let Task { arn } = api::json(&url, &answer)?;
+    arn.split(':')
+        .nth(3)
+        .map(str::to_owned)
+        .ok_or_else(|| api::unexpected(&url))
+}
+
+/// Checks a region, which becomes part of a host name.
+fn region(name: &str, text: &str) -> Result<String, String> {
+    let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    match (1..=63).contains(&text.len()) && text.bytes().all(is_valid) {
+        true => Ok(text.to_owned()),
+        false => Err(format!("{name} must be a name such as eu-west-1")),
+    }
+}
+
+/// URL of a service, by the variables of Amazon's SDKs.
+fn endpoint(env: crate::Variables<'_>, service: &str, region: &str) -> Result<Url, String> {
+    let own = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
+    for name in [own.as_str(), "AWS_ENDPOINT_URL"] {
+        if let Some(text) = env(name) {
+            return api::http_url(name, &text);
+        }
+    }
+    let url = match (
+        is_true(env, "AWS_USE_DUALSTACK_ENDPOINT"),
+        region.starts_with("cn-"),
+    ) {
+        (true, true) => format!("https://{service}.{region}.api.amazonwebservices.com.cn"),
+        (true, false) => format!("https://{service}.{region}.api.aws"),
+        (false, _) => amazon(service, region),
+    };
+    api::http_url("the endpoint of the region", &url)
+}
+
+fn is_true(env: crate::Variables<'_>, name: &str) -> bool {
+    env(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// URL of a service of Amazon in a region.
+pub fn amazon(service: &str, region: &str) -> String {
+    let domain = match region.split('-').next() {
+        Some("cn") => "amazonaws.com.cn",
+        Some("eusc") => "amazonaws.eu",
+        _ => "amazonaws.com",
+    };
+    format!("https://{service}.{region}.{domain}")
+}

@@ -1,0 +1,221 @@
+//! The credentials for requests to S3, EC2 and ECS. They come from the first of: keys in the environment, a role for a token
+//! from Kubernetes, an endpoint of the container, keys in a profile, and the role of the EC2 instance.
+//!
+//! Why no library:
+//! - aws-config 1.15 would add only 7 s to a debug build on two cores, but refuses two things that release 0.2.0 accepts
+//!   from a container: a token file that ends in a newline, and credentials without an expiry. It reads that source's
+//!   settings from the process's environment alone, so no wrapper can correct the first. It has no IMDSv1.
+//! - reqsign 4.0 sends the container's token to any URL, quotes refusals that may repeat it, requires an expiry, and prefers
+//!   the token in the variable to the rotated one in the file. With all that corrected, it would only save the parsing.
+//! - object_store 0.14 does not check the container's URL either, requires an expiry, reads no profiles, and brings reqwest
+//!   and aws-lc.
+//! - aws-creds 0.40 blocks in an HTTP client of its own, and has a fixed address for the instance metadata.
+
+use jiff::{SignedDuration, Timestamp};
+use rusty_s3::Credentials;
+use serde::Deserialize;
+use tokio::sync::Mutex;
+
+use super::instance::{self, InstanceMetadata};
+use crate::Variables;
+use crate::retries::Retries;
+use crate::transport::Transport;
+use container::ContainerEndpoint;
+use web_identity::WebIdentity;
+
+mod container;
+mod profile;
+mod web_identity;
+
+/// Credentials are replaced this long before they expire. Servers check them when a request begins, so this covers only
+/// the way there, and clocks that differ.
+const RENEWED_BEFORE: SignedDuration = SignedDuration::from_mins(5);
+
+/// What credentials are needed for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Snapshots in S3. The role of the instance is used only on request: a Job whose own credentials are missing must not
+    /// write the cluster's secrets with those of its node.
+    Snapshots,
+    /// `retry_join`.
+    Discovery,
+}
+
+/// Provides the credentials for each request.
+pub struct Provider {
+    source: Source,
+    transport: Transport,
+    /// What the source issued last.
+    issued: Mutex<Option<Temporary>>,
+}
+
+enum Source {
+    Keys(Credentials),
+    WebIdentity(WebIdentity),
+    Container(ContainerEndpoint),
+    /// With its name.
+    Profile(String, Credentials),
+    Instance(InstanceMetadata),
+}
+
+/// Credentials from a source that issues them for some time.
+pub(super) struct Temporary {
+    credentials: Credentials,
+    /// `None`: they do not expire.
+    expires: Option<Timestamp>,
+}
+
+impl Temporary {
+    fn is_current(&self, now: Timestamp) -> bool {
+        self.expires
+            .is_none_or(|end| end.duration_since(now) > RENEWED_BEFORE)
+    }
+}
+
+/// Credentials as the endpoint of a container and the metadata of an instance write them.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Issued {
+    access_key_id: String,
+    secret_access_key: String,
+    token: Option<String>,
+    expiration: Option<Timestamp>,
+}
+
+impl From<Issued> for Temporary {
+    fn from(issued: Issued) -> Self {
+        let token = issued.token.filter(|token| !token.is_empty());
+        Self {
+            credentials: credentials(issued.access_key_id, issued.secret_access_key, token),
+            expires: issued.expiration,
+        }
+    }
+}
+
+impl Source {
+    fn choose(
+        env: Variables<'_>,
+        region: &str,
+        transport: &Transport,
+        purpose: Purpose,
+    ) -> Result<Self, String> {
+        let (user, session) = match purpose {
+            Purpose::Snapshots => ("s3://", "consul-snapshot"),
+            Purpose::Discovery => ("provider=aws", "consul-agent"),
+        };
+        let missing = |name: &str| format!("{name} is not set, and {user} needs credentials");
+        match (env("AWS_ACCESS_KEY_ID"), env("AWS_SECRET_ACCESS_KEY")) {
+            (Some(key), Some(secret)) => {
+                return Ok(Self::Keys(credentials(
+                    key,
+                    secret,
+                    env("AWS_SESSION_TOKEN"),
+                )));
+            }
+            (Some(_), None) => return Err(missing("AWS_SECRET_ACCESS_KEY")),
+            (None, Some(_)) => return Err(missing("AWS_ACCESS_KEY_ID")),
+            (None, None) => {}
+        }
+        if let Some(role) = WebIdentity::new(env, region, session)? {
+            return Ok(Self::WebIdentity(role));
+        }
+        // Amazon's SDKs read profiles first. Release 0.2.0 read none, and its users keep their identity.
+        if let Some(endpoint) = ContainerEndpoint::new(env)? {
+            return Ok(Self::Container(endpoint));
+        }
+        if let Some((name, keys)) = profile::keys(env)? {
+            return Ok(Self::Profile(name, keys));
+        }
+        let is_allowed = match env(instance::DISABLED) {
+            Some(disabled) => disabled.eq_ignore_ascii_case("false"),
+            None => purpose == Purpose::Discovery,
+        };
+        match is_allowed {
+            true => InstanceMetadata::new(env, transport).map(Self::Instance),
+            false => Err(missing("AWS_ACCESS_KEY_ID")
+                + ": set it and AWS_SECRET_ACCESS_KEY, or on EKS give a role to the pod's ServiceAccount, or on EC2 set \
+                   AWS_EC2_METADATA_DISABLED=false"),
+        }
+    }
+}
+
+impl Provider {
+    /// Chooses the source by environment variables, of which `env` must omit empty ones. Sends nothing.
+    ///
+    /// # Errors
+    /// There is no source, or its settings are wrong.
+    pub fn new(
+        env: Variables<'_>,
+        region: &str,
+        transport: &Transport,
+        purpose: Purpose,
+    ) -> Result<Self, String> {
+        Ok(Self::of(
+            Source::choose(env, region, transport, purpose)?,
+            transport,
+        ))
+    }
+
+    pub(super) fn fixed(keys: Credentials, transport: &Transport) -> Self {
+        Self::of(Source::Keys(keys), transport)
+    }
+
+    fn of(source: Source, transport: &Transport) -> Self {
+        Self {
+            source,
+            transport: transport.clone(),
+            issued: Mutex::new(None),
+        }
+    }
+
+    /// The credentials for a request that is sent now.
+    ///
+    /// # Errors
+    /// The source issues none.
+    pub async fn current(&self, retries: &Retries) -> Result<Credentials, String> {
+        let mut issued = self.issued.lock().await;
+        if let Some(known) = issued.as_ref()
+            && known.is_current(Timestamp::now())
+        {
+            return Ok(known.credentials.clone());
+        }
+        let new = match &self.source {
+            Source::Keys(keys) | Source::Profile(_, keys) => return Ok(keys.clone()),
+            Source::WebIdentity(role) => role.assume(&self.transport, retries).await?,
+            Source::Container(endpoint) => endpoint.read(&self.transport.direct(), retries).await?,
+            Source::Instance(metadata) => metadata.credentials(retries).await.map_err(|why| {
+                format!("no credentials: give the instance a role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: {why}")
+            })?,
+        };
+        Ok(issued.insert(new).credentials.clone())
+    }
+
+    /// What a user has to check when S3 refuses the credentials.
+    pub fn to_check(&self) -> String {
+        match &self.source {
+            Source::Keys(_) => {
+                "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their permissions".to_owned()
+            }
+            Source::WebIdentity(role) => {
+                format!("the permissions of the role {} (AWS_ROLE_ARN)", role.arn)
+            }
+            Source::Container(endpoint) => {
+                format!("the permissions of the role behind {}", endpoint.variable)
+            }
+            Source::Profile(name, _) => {
+                format!("the keys of the AWS profile {name:?} and their permissions")
+            }
+            Source::Instance(_) => "the permissions of the instance's role".to_owned(),
+        }
+    }
+}
+
+pub(super) fn credentials(key: String, secret: String, token: Option<String>) -> Credentials {
+    match token {
+        Some(token) => Credentials::new_with_token(key, secret, token),
+        None => Credentials::new(key, secret),
+    }
+}
+
+#[cfg(test)]
+mod tests;

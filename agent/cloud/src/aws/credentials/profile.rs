@@ -1,0 +1,106 @@
+//! Keys in the files that Amazon's command line writes: `~/.aws/credentials` and `~/.aws/config`.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+
+use rusty_s3::Credentials;
+
+use super::credentials;
+use crate::Variables;
+use agent_env::text_file;
+
+/// Settings with which a profile gets its credentials elsewhere.
+const UNSUPPORTED: [&str; 4] = [
+    "role_arn",
+    "credential_process",
+    "sso_session",
+    "sso_start_url",
+];
+
+/// The name and the keys of the selected profile. `None` if it has none.
+pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, String> {
+    let chosen = env("AWS_PROFILE");
+    let name = chosen.as_deref().unwrap_or("default");
+    let in_config = match name {
+        "default" => ["default".to_owned(), "profile default".to_owned()].to_vec(),
+        name => vec![format!("profile {name}")],
+    };
+    let mut profile: Option<BTreeMap<String, String>> = None;
+    // The second file takes precedence.
+    for (variable, file, sections) in [
+        ("AWS_CONFIG_FILE", "config", in_config),
+        (
+            "AWS_SHARED_CREDENTIALS_FILE",
+            "credentials",
+            vec![name.to_owned()],
+        ),
+    ] {
+        let Some(path) = env(variable).or_else(|| Some(format!("{}/.aws/{file}", env("HOME")?)))
+        else {
+            continue;
+        };
+        let text = match text_file::read(&path) {
+            Ok(text) => text,
+            // The user of a service often has no home directory, or may not enter it.
+            Err(text_file::Error::Read { source, .. })
+                if source.kind() == ErrorKind::NotFound || env(variable).is_none() =>
+            {
+                continue;
+            }
+            Err(error) => return Err(format!("cannot read {variable}: {error}")),
+        };
+        for settings in sections.iter().filter_map(|wanted| section(&text, wanted)) {
+            profile.get_or_insert_default().extend(settings);
+        }
+    }
+    let Some(mut profile) = profile else {
+        return match chosen {
+            Some(name) => Err(format!("there is no profile {name:?}: correct AWS_PROFILE")),
+            None => Ok(None),
+        };
+    };
+    // Going on would use another identity than the user has chosen.
+    if let Some(setting) = UNSUPPORTED.iter().find(|name| profile.contains_key(**name)) {
+        return Err(format!(
+            "the AWS profile {name:?} has {setting}, which is not supported: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or select another profile with AWS_PROFILE"
+        ));
+    }
+    match (
+        profile.remove("aws_access_key_id"),
+        profile.remove("aws_secret_access_key"),
+    ) {
+        (Some(key), Some(secret)) => Ok(Some((
+            name.to_owned(),
+            credentials(key, secret, profile.remove("aws_session_token")),
+        ))),
+        (None, None) => Ok(None),
+        _ => Err(format!(
+            "the AWS profile {name:?} needs both aws_access_key_id and aws_secret_access_key"
+        )),
+    }
+}
+
+/// The settings in a section of an INI file. `None` if there is no such section.
+fn section(text: &str, wanted: &str) -> Option<BTreeMap<String, String>> {
+    let (mut settings, mut is_inside) = (None, false);
+    for line in text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.starts_with(['#', ';']))
+    {
+        if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            is_inside = name.split_whitespace().eq(wanted.split(' '));
+            if is_inside {
+                settings.get_or_insert_with(BTreeMap::new);
+            }
+        } else if let (true, Some(settings), Some((key, value))) =
+            (is_inside, &mut settings, line.split_once('='))
+        {
+            // None of the values that are used has a space, so what follows one is a comment.
+            if let Some(value) = value.split_whitespace().next() {
+                settings.insert(key.trim().to_ascii_lowercase(), value.to_owned());
+            }
+        }
+    }
+    settings
+}

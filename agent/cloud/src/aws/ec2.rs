@@ -1,0 +1,110 @@
+//! The running instances of EC2 that have a tag.
+
+use std::net::IpAddr;
+
+use quick_xml::Reader;
+use quick_xml::escape::unescape;
+use quick_xml::events::Event;
+
+use super::{Client, Tag};
+use crate::api::{self, FORM, PAGES_MAX};
+
+/// Path of an instance in the response.
+const INSTANCE: &str = "/DescribeInstancesResponse/reservationSet/item/instancesSet/item/";
+
+/// Which address of an instance is joined.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum AddressType {
+    PrivateV4,
+    PublicV4,
+    PublicV6,
+}
+
+impl AddressType {
+    pub(super) fn parse(text: Option<&str>) -> Result<Self, String> {
+        match text {
+            None | Some("private_v4") => Ok(Self::PrivateV4),
+            Some("public_v4") => Ok(Self::PublicV4),
+            Some("public_v6") => Ok(Self::PublicV6),
+            Some(_) => Err("addr_type must be private_v4, public_v4 or public_v6".to_owned()),
+        }
+    }
+
+    /// Path of the addresses below an instance.
+    fn path(self) -> &'static str {
+        match self {
+            Self::PrivateV4 => "privateIpAddress",
+            Self::PublicV4 => "ipAddress",
+            Self::PublicV6 => "networkInterfaceSet/item/ipv6AddressesSet/item/ipv6Address",
+        }
+    }
+}
+
+pub(super) async fn addresses(
+    client: &Client<'_>,
+    tag: &Tag,
+    address_type: AddressType,
+) -> Result<Vec<IpAddr>, String> {
+    let filter = format!("tag:{}", tag.key);
+    let fields = [
+        ("Action", "DescribeInstances"),
+        ("Version", "2016-11-15"),
+        ("Filter.1.Name", &filter),
+        ("Filter.1.Value.1", &tag.value),
+        ("Filter.2.Name", "instance-state-name"),
+        ("Filter.2.Value.1", "running"),
+        ("MaxResults", "500"),
+    ];
+    let headers = [("content-type", FORM.to_owned())];
+    let (mut addresses, mut next) = (Vec::new(), None::<String>);
+    for _ in 0..PAGES_MAX {
+        let body = api::form(
+            fields
+                .into_iter()
+                .chain(next.as_deref().map(|next| ("NextToken", next))),
+        );
+        let answer = client.call("DescribeInstances", &headers, &body).await?;
+        let page = parse(&String::from_utf8_lossy(&answer.body), address_type);
+        let page = page.ok_or_else(|| api::unexpected(&client.url))?;
+        addresses.extend(page.addresses);
+        next = page.next;
+        if next.is_none() {
+            return Ok(addresses);
+        }
+    }
+    Err(api::too_many_pages(&client.url))
+}
+
+#[derive(Default)]
+struct Page {
+    addresses: Vec<IpAddr>,
+    next: Option<String>,
+}
+
+/// `None` if it is no whole response to DescribeInstances.
+fn parse(xml: &str, address_type: AddressType) -> Option<Page> {
+    let (mut reader, mut path, mut page) = (Reader::from_str(xml), String::new(), Page::default());
+    loop {
+        match reader.read_event().ok()? {
+            Event::Start(start) => {
+                path.push('/');
+                path.push_str(std::str::from_utf8(start.local_name().as_ref()).ok()?);
+                let is_address = path.strip_prefix(INSTANCE) == Some(address_type.path());
+                if !is_address && path != "/DescribeInstancesResponse/nextToken" {
+                    continue;
+                }
+                let raw = reader.read_text(start.name()).ok()?.decode().ok()?;
+                let text = unescape(raw.trim()).ok()?;
+                match is_address {
+                    true => page.addresses.extend(text.parse::<IpAddr>()),
+                    false => page.next = (!text.is_empty()).then(|| text.into_owned()),
+                }
+            }
+            Event::End(_) if path == "/DescribeInstancesResponse" => return Some(page),
+            Event::End(_) => {}
+            Event::Eof => return None,
+            _ => continue,
+        }
+        path.truncate(path.rfind('/')?);
+    }
+}

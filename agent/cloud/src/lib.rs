@@ -1,0 +1,102 @@
+//! Requests to clouds: the instances that `retry_join` asks for, and the credentials of AWS, which S3 uses too.
+//!
+//! The arguments of the providers are those of HashiCorp's go-discover. Errors are sentences for a log, without secrets.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_env::{Clock, Net};
+
+// The providers.
+mod arguments;
+pub mod aws;
+mod azure;
+mod gce;
+
+// What they share.
+mod api;
+pub mod retries;
+#[cfg(test)]
+mod testing;
+pub mod transport;
+
+use api::Context;
+pub use arguments::Arguments;
+use retries::Retries;
+use transport::Transport;
+
+/// Time limit of one search, with all its pages and retries.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Finds an environment variable.
+pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The value of a variable, unless it is empty. One that comes from a file often has its byte-order mark or last line end.
+pub fn variable(env: Variables<'_>, name: &str) -> Option<String> {
+    let value = env(name)?;
+    let value = value.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+    (!value.is_empty()).then(|| value.to_owned())
+}
+
+/// Which instances of which cloud to join.
+pub struct Search(Cloud);
+
+enum Cloud {
+    Aws(aws::Search),
+    Azure(azure::Search),
+    Gce(gce::Search),
+}
+
+impl Search {
+    /// Checks the arguments of a provider. `None` if it is not `aws`, `azure` or `gce`. Sends nothing.
+    pub fn new(provider: &str, arguments: Arguments) -> Option<Result<Self, String>> {
+        let cloud = match provider {
+            "aws" => aws::Search::new(arguments).map(Cloud::Aws),
+            "azure" => azure::Search::new(arguments).map(Cloud::Azure),
+            "gce" => gce::Search::new(arguments).map(Cloud::Gce),
+            _ => return None,
+        };
+        Some(
+            cloud
+                .map(Self)
+                .map_err(|why| format!("provider={provider}: {why}")),
+        )
+    }
+
+    /// Asks the cloud for the addresses.
+    ///
+    /// # Errors
+    /// There are no credentials, or the cloud refuses or does not answer.
+    pub async fn addresses(
+        &self,
+        net: Arc<dyn Net>,
+        clock: &dyn Clock,
+        env: &(dyn Fn(&str) -> Option<String> + Sync),
+    ) -> Result<Vec<IpAddr>, String> {
+        self.run(&Context {
+            transport: Transport::new(net, env).limited(api::TIME_MAX, api::PAGE_BYTES_MAX),
+            retries: Retries::DISCOVERY,
+            clock,
+            env: &|name| variable(env, name),
+        })
+        .await
+    }
+
+    async fn run(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, String> {
+        let search = async {
+            match &self.0 {
+                Cloud::Aws(search) => search.addresses(context).await,
+                Cloud::Azure(search) => search.addresses(context).await,
+                Cloud::Gce(search) => search.addresses(context).await,
+            }
+        };
+        let found = tokio::time::timeout(SEARCH_TIME_MAX, search).await;
+        let mut found =
+            found.map_err(|_| format!("no result within {} s", SEARCH_TIME_MAX.as_secs()))??;
+        // An instance can be on two pages if the list changes between them.
+        found.sort_unstable();
+        found.dedup();
+        Ok(found)
+    }
+}

@@ -1,0 +1,129 @@
+//! `retry_join` with the providers of clouds. Agents get no environment but the endpoints of a mock.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde_json::json;
+use tests::{Cluster, eventually, run, source_path};
+
+const SECRET: &str = "very-secret";
+
+/// All three clouds, each with one instance. They refuse until `is_open` is set.
+fn start_clouds(cluster: &Cluster, is_open: Arc<AtomicBool>) -> SocketAddr {
+    let (address, ip) = (cluster.block.socket(9, 9000), cluster.address("A"));
+    let listener = TcpListener::bind(address).expect("a free port");
+    let body = move |line: &str| {
+        match line {
+        _ if line.starts_with("POST / ") => format!(
+            "<DescribeInstancesResponse><reservationSet><item><instancesSet><item><privateIpAddress>{ip}\
+             </privateIpAddress></item></instancesSet></item></reservationSet></DescribeInstancesResponse>"
+        ),
+        _ if line.contains("/token") => json!({"access_token": SECRET}).to_string(),
+        _ if line.contains("/zones?") => json!({"items": [{"name": "z"}]}).to_string(),
+        _ if line.contains("/instances?") => json!({"items": [{"tags": {"items": ["consul"]}, "networkInterfaces": [{"networkIP": ip}]}]}).to_string(),
+        _ => json!({"value": [{"properties": {"ipConfigurations": [{"properties": {"privateIPAddress": ip}}]}}]}).to_string(),
+    }
+    };
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let mut reader = BufReader::new(&stream);
+            let lines = reader.by_ref().lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let length = head
+                .iter()
+                .find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
+            let _ = reader.read_exact(&mut vec![0; length.unwrap_or(0)]);
+            let (status, body) = match (head.first(), is_open.load(Ordering::SeqCst)) {
+                (Some(line), true) => (200, body(line)),
+                _ => (403, String::new()),
+            };
+            let _ = write!(
+                &stream,
+                "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            );
+        }
+    });
+    address
+}
+
+#[test]
+fn agents_join_the_instances_that_clouds_list_and_show_no_secrets() {
+    let mut cluster = Cluster::new();
+    let is_open = Arc::new(AtomicBool::new(false));
+    let mock = start_clouds(&cluster, Arc::clone(&is_open));
+    let variables = [
+        format!("AWS_EC2_METADATA_SERVICE_ENDPOINT=http://{mock}"),
+        format!("GCE_METADATA_HOST={mock}"),
+        format!("AZURE_POD_IDENTITY_AUTHORITY_HOST=http://{mock}"),
+        format!("AZURE_AUTHORITY_HOST=http://{mock}"),
+    ];
+    let launcher = ["env", "-i"]
+        .into_iter()
+        .chain(variables.iter().map(String::as_str));
+    let launcher: Vec<&str> = launcher.collect();
+    let aws = format!(
+        "aws region=r tag_key=k tag_value=v access_key_id={SECRET} secret_access_key={SECRET}"
+    );
+    let azure = format!(
+        "azure subscription_id=s resource_group=g vm_scale_set=v tenant_id=t client_id=c secret_access_key={SECRET}"
+    );
+    let lan = ["-retry-interval=100ms", "-retry-join"];
+    let wan = [
+        "-server",
+        "-datacenter=dc2",
+        "-retry-interval-wan=100ms",
+        "-retry-join-wan",
+    ];
+    let agents = [
+        ("B", &lan[..], aws.as_str()),
+        ("C", &lan, "gce project_name=p tag_value=consul"),
+        ("D", &lan, &azure),
+        ("E", &wan, &aws),
+    ];
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    for (name, flags, arguments) in agents {
+        let entry = format!("provider={arguments} endpoint=http://{mock}");
+        cluster[name].start_through(&launcher);
+        cluster[name].start(&[flags, &[&entry]].concat());
+    }
+    for (name, ..) in agents {
+        cluster[name].wait_for_line("answered 403");
+    }
+    is_open.store(true, Ordering::SeqCst);
+    for (name, ..) in agents {
+        cluster[name].wait_for_line("joined: number_of_nodes=1");
+        let shown = cluster[name].get("/v1/agent/self").text();
+        assert!(shown.contains("provider="), "{shown}");
+        assert!(
+            !(shown + &cluster[name].stdout()).contains(SECRET),
+            "{name}"
+        );
+    }
+    eventually("A knows both datacenters", || {
+        let found = cluster["A"].json("/v1/catalog/datacenters");
+        (found == json!(["dc1", "dc2"])).then_some(()).ok_or(found)
+    });
+}
+
+/// `validate` sends nothing.
+#[test]
+fn sample_configurations_are_valid() {
+    let samples = source_path("deploy/agent-samples").display().to_string();
+    let base = tempfile::Builder::new()
+        .suffix(".hcl")
+        .tempfile()
+        .expect("a file");
+    std::fs::write(&base, "data_dir = \"/data\"\nbind_addr = \"127.0.0.1\"").expect("written");
+    let output = run(
+        "agent",
+        &["validate", &base.path().display().to_string(), &samples],
+    )
+    .success();
+    assert!(
+        !output.contains("ignored") && !output.contains("no effect"),
+        "{output}"
+    );
+}
