@@ -899,6 +899,9 @@ spec:
                     description: Set by the operator; not allowed here.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
+                  primary_datacenter:
+                    description: Not allowed with `federation`, which sets it.
+                    type: string
                   rejoin_after_leave:
                     description: Set by the operator; not allowed here.
                     type: boolean
@@ -1128,6 +1131,31 @@ spec:
                 x-kubernetes-validations:
                 - message: 'extraArgs must not contain flags that the operator sets itself: those that begin with -bootstrap, -server, -data-dir, -join, -retry-join, -rejoin, -node, -bind, -client, -advertise, -datacenter, -config, -http-port, -https-port, -serf-, -pid-file, -dev'
                   rule: self.all(a, !a.matches('^--?(bootstrap|server|data-dir|join|retry-join|rejoin|node|bind|client|advertise|datacenter|config|http-port|https-port|serf-|pid-file|dev)'))
+              federation:
+                description: |-
+                  Federation with other datacenters. Default: none. It needs `externalAccess`. A running cluster
+                  can become the primary datacenter; a secondary one is created as that.
+                nullable: true
+                properties:
+                  primaryDatacenter:
+                    description: |-
+                      Name of the primary datacenter, in lower case, which has the ACLs, config entries and gossip key of
+                      all. This cluster is the primary if that is its `datacenter`.
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[a-z0-9_-]+$
+                    type: string
+                  secretName:
+                    description: |-
+                      In a secondary datacenter: the Secret in this namespace that `kubectl consulcluster
+                      federation-secret` has exported from the primary.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - primaryDatacenter
+                type: object
               gossip:
                 description: |-
                   Gossip encryption. Default: enabled for new clusters, unchanged for clusters that were
@@ -2016,6 +2044,18 @@ spec:
               rule: '!has(oldSelf.externalAccess) || !oldSelf.externalAccess.agents || !has(self.networkPolicy) || !self.networkPolicy'
             - message: 'externalAccess sets the advertised addresses: remove advertise_addr and advertise_addr_wan from config and extraArgs'
               rule: '!has(self.externalAccess) || ((!has(self.config) || !has(self.config.advertise_addr_wan)) && (!has(self.extraArgs) || self.extraArgs.all(a, !a.contains(''advertise_addr''))))'
+            - message: 'federation needs externalAccess, so that the servers of other datacenters reach these: set it, with agents: false if no external agents join'
+              rule: '!has(self.federation) || has(self.externalAccess)'
+            - message: 'federation needs gossip encryption, TLS and ACLs: enable gossip, tls and acl'
+              rule: '!has(self.federation) || ((!has(self.gossip) || self.gossip.enabled) && (!has(self.tls) || self.tls.mode != ''Disabled'') && (!has(self.acl) || self.acl.enabled))'
+            - message: 'federation.secretName is required in a secondary datacenter, and not allowed in the primary: check datacenter, and export the Secret with kubectl consulcluster federation-secret'
+              rule: '!has(self.federation) || (self.datacenter.lowerAscii() == self.federation.primaryDatacenter) != has(self.federation.secretName)'
+            - message: 'a secondary datacenter uses the gossip key of the primary: set gossip.secretRef and gossip.rotateDays there'
+              rule: '!has(self.federation) || !has(self.federation.secretName) || !has(self.gossip) || !(has(self.gossip.secretRef) || has(self.gossip.rotateDays))'
+            - message: 'federation.primaryDatacenter sets primary_datacenter: remove that key from config'
+              rule: '!has(self.federation) || !has(self.config) || !has(self.config.primary_datacenter)'
+            - message: 'federation: a cluster is a secondary datacenter of one primary from its creation on, because its ACLs are those of the primary: create another ConsulCluster instead'
+              rule: '(has(self.federation) && has(self.federation.secretName) ? self.federation.primaryDatacenter : '''') == (has(oldSelf.federation) && has(oldSelf.federation.secretName) ? oldSelf.federation.primaryDatacenter : '''')'
             - message: 'bootstrap.from is only used when the cluster is created: it can be corrected or removed, but not added'
               rule: '!has(self.bootstrap) || !has(self.bootstrap.from) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.from))'
             - message: 'bootstrap.from is not allowed with restoreFrom: set only one of them'

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod answers;
+mod federation;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use uuid::Uuid;
 pub use addresses::Addresses;
 pub(crate) use answers::live_settings;
 pub use answers::{Unreadable, answers, tls_files};
+pub use federation::{Datacenter, Federation, Replication};
 
 /// Everything that the planner knows, observed at one moment. `operator plan --observed` reads the
 /// same format.
@@ -53,6 +55,9 @@ pub struct Observed {
     /// What is wrong with the addresses that the servers advertise.
     #[serde(default, skip_serializing_if = "Addresses::are_current")]
     pub addresses: Addresses,
+    /// The other datacenters. Of no meaning without `spec.federation`.
+    #[serde(default, skip_serializing_if = "Federation::is_empty")]
+    pub federation: Federation,
 }
 
 /// Volumes that were copied or moved from another namespace or name.

@@ -12,6 +12,7 @@ mod data_copy;
 mod desired;
 mod explain;
 mod external_access;
+mod federation;
 mod foreign_volumes;
 mod heal;
 mod health;
@@ -31,6 +32,8 @@ pub use cluster_state::{ClusterState, Leader};
 pub(crate) use desired::hash;
 pub use desired::{Desired, MAX_SERVERS, Mode, Slot};
 pub use explain::explain;
+pub(crate) use federation::FEDERATED;
+pub use federation::FederationCheck;
 pub use health::RaisedAlarm;
 pub use overdue::{explained, overdue};
 pub use refusal::{Refusal, RefusedObjects, STEPS_PER_OBSERVATION_MAX, after_refusal};
@@ -44,11 +47,12 @@ pub const MAX_SERVERS_DOWN: usize = 1;
 
 /// The stages in order of priority; the first one with a step wins. Stages that restore a cluster
 /// come before those that could weaken it, so no server is stopped while anything else is broken.
-const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 32] = [
+const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 34] = [
     hibernation::rest,
     foreign_volumes::decide,
     bootstrap::form,
     bootstrap::record,
+    federation::connect,
     heal::denied,
     recovery::move_aside,
     heal::dead,
@@ -76,6 +80,7 @@ const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 32] = [
     reload::reload,
     reconfigure::unknown_voter,
     recovery::report_unmoved,
+    federation::verify,
     data_copy::copy,
 ];
 

@@ -12,6 +12,7 @@ mod certificate_rotation;
 mod cluster_secrets;
 mod decide;
 mod external_agents;
+pub(crate) mod federation;
 mod gossip_key;
 mod issue;
 mod rebuild;
@@ -24,7 +25,7 @@ pub(crate) use cluster_secrets::{
     ClusterSecrets, InvalidSecret, NextCertificates, RebuildState, STAGES, Tokens, is_temporary,
 };
 pub(crate) use decide::{Action, Evidence, decide, decide_at_rest, decide_renewal};
-pub(crate) use gossip_key::{KeyOp, Keyring, rotation_in_progress};
+pub(crate) use gossip_key::{KeyOp, Keyring, is_key_requested, rotation_in_progress};
 pub(crate) use issue::{issue, issues_certificates};
 pub(crate) use rebuild::rebuild;
 pub(crate) use stages::{Stages, next, wanted};
@@ -89,9 +90,14 @@ pub(crate) fn api_ports(cluster: &ConsulCluster) -> Vec<(&'static str, u16)> {
 
 /// DNS name in the certificates of servers or clients.
 pub(crate) fn certificate_name(cluster: &ConsulCluster, server: bool) -> String {
+    name_in_datacenter(cluster, &cluster.spec.datacenter, server)
+}
+
+/// The same for any datacenter of the cluster's domain.
+fn name_in_datacenter(cluster: &ConsulCluster, datacenter: &str, server: bool) -> String {
     let role = if server { "server" } else { "client" };
     let domain = cluster.spec.domain.trim_end_matches('.');
-    format!("{role}.{}.{domain}", cluster.spec.datacenter)
+    format!("{role}.{datacenter}.{domain}")
 }
 
 /// Combines two PEM texts without duplicates.

@@ -568,6 +568,7 @@ fn observed() -> impl Strategy<Value = Observed> {
         |(bootstrap, servers, clients, image_check, hibernation, backup, copy)| Observed {
             foreign_volumes: None,
             clients_refused: false,
+            federation: operator::observe::Federation::default(),
             addresses: operator::observe::Addresses::default(),
             bootstrap,
             servers,

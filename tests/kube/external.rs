@@ -3,6 +3,7 @@
 
 mod admission;
 mod clients;
+mod federation;
 mod machines;
 mod network;
 

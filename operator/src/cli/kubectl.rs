@@ -6,6 +6,7 @@
 mod access;
 mod dns;
 mod edit;
+mod federation_secret;
 mod join_config;
 mod read;
 mod report;
@@ -79,6 +80,8 @@ enum Command {
     },
     /// Print a script that configures an agent on a virtual machine to join the cluster
     JoinConfig(join_config::JoinArgs),
+    /// Print the Secret with which a secondary datacenter joins this primary one
+    FederationSecret(federation_secret::ExportArgs),
     /// Collect objects, logs and API responses of the servers into a support bundle, without
     /// secrets
     Report(report::ReportArgs),
@@ -168,6 +171,7 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
         Command::Ui(args) => ui::run(&context, &args).await,
         Command::Dns { cluster } => dns::run(&context, cluster.as_deref()).await,
         Command::JoinConfig(args) => join_config::run(&context, &args).await,
+        Command::FederationSecret(args) => federation_secret::run(&context, &args).await,
         Command::Report(args) => report::run(&context, &args).await,
         Command::Snapshot(args) => edit::snapshot(&context, &args).await,
         Command::Restart { cluster } => edit::restart(&context, cluster.as_deref()).await,

@@ -13,7 +13,9 @@ use crate::crd::ConsulClusterStatus;
 use crate::driver::Driver as _;
 use crate::driver::kube::{Error, Kube, SecurityOutcome, events};
 use crate::observe::Observed;
-use crate::plan::{STEPS_PER_OBSERVATION_MAX, Stall, Step, Waiting, after_refusal, overdue};
+use crate::plan::{
+    FederationCheck, STEPS_PER_OBSERVATION_MAX, Stall, Step, Waiting, after_refusal, overdue,
+};
 
 /// The last step of a reconcile.
 struct Attempt {
@@ -246,9 +248,15 @@ fn carry_out<'a>(
         let done = match step {
             // Nothing else is left to do while data is copied.
             Step::Steady
-            | Step::Wait(Waiting::Copy { .. })
+            | Step::Wait(
+                Waiting::Copy { .. } | Waiting::Federation(FederationCheck::Certificates),
+            )
             | Step::Stalled(Stall::CopyFailed { .. }) => driver.reconcile_steady(observed).await,
             Step::Hibernated { .. } => driver.renew_certificates_at_rest(observed).await,
+            Step::Wait(Waiting::Federation(FederationCheck::Join(_))) if driver.may_change() => {
+                driver.reconnect(observed).await;
+                driver.renew_due_certificates(observed).await
+            }
             Step::Wait(Waiting::Token { .. }) if driver.may_change() => {
                 driver.create_token_in_primary(observed).await;
                 driver.renew_due_certificates(observed).await

@@ -15,6 +15,7 @@ mod diff;
 mod error;
 pub(crate) mod events;
 mod external_access;
+mod federation;
 mod foreign_volumes;
 mod hibernation;
 mod image_check;
@@ -453,6 +454,7 @@ impl Driver for Kube {
                 .observed(&self.cluster, &self.desired, answers, now)
         };
         self.add_addresses(&mut observed);
+        observed.federation = self.observe_federation(&observed).await;
         Ok(observed)
     }
 

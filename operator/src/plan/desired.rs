@@ -46,6 +46,12 @@ pub struct Desired {
     pub recovery: Recovery,
     /// Whether the agents deny requests without a token, and the operator has none.
     pub lacks_token: bool,
+    /// Name of the datacenter, in lower case.
+    pub datacenter: String,
+    /// Whether the spec has a federation.
+    pub is_federated: bool,
+    /// The primary datacenter, if this is a secondary one.
+    pub secondary_of: Option<String>,
 }
 
 /// Mode of an agent.
@@ -94,6 +100,9 @@ impl Desired {
             copies_from: spec.copies_from().map(|from| from.address.clone()),
             recovery: spec.recovery.clone(),
             lacks_token: false,
+            datacenter: spec.agent_datacenter(),
+            is_federated: spec.federation.is_some(),
+            secondary_of: spec.secondary_of().map(str::to_owned),
             name,
         }
     }

@@ -126,6 +126,9 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::Unsafe(_) => {
             "a server is only stopped while the others form a quorum of caught-up voters"
         }
+        Waiting::Federation(_) => {
+            "a new secondary datacenter is ready when its federation is verified"
+        }
         Waiting::Address(_) => "a server advertises its external address from its start",
         Waiting::Backup(_) => "it needs the cluster until it is complete",
         Waiting::Copy { .. } => "the cluster is ready for applications when it has all the data",

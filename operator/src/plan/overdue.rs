@@ -39,6 +39,7 @@ pub fn overdue(waiting: &Waiting, waited: Duration, observed: &Observed) -> Opti
             "check that the agents can reach each other on ports 8300 and 8301, and read the servers' logs",
         ),
         Waiting::Start { .. } | Waiting::NotReady { .. } => (5, logs),
+        Waiting::Federation(check) => (15, check.remedy()),
         Waiting::Address(_) => (
             10,
             "check the controller of the load balancers, or change spec.externalAccess",

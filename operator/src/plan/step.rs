@@ -5,6 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::FederationCheck;
 use super::safety::Unsafe;
 use crate::crd::PauseBefore;
 
@@ -318,6 +319,8 @@ pub enum Waiting {
     Hibernation(String),
     /// A server has no external address yet, for this reason.
     Address(String),
+    /// A new secondary datacenter has not passed this check yet.
+    Federation(FederationCheck),
 }
 
 /// Why the operator needs an administrator.
@@ -653,6 +656,7 @@ impl Display for Waiting {
                     false => write!(f, ": {problem}"),
                 }
             }
+            Waiting::Federation(check) => write!(f, "{check}"),
             Waiting::Address(why) => f.write_str(why),
             Waiting::Hibernation(agent) => {
                 write!(f, "{agent} is stopping, as spec.hibernate requests")

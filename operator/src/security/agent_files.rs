@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-use super::{ClusterSecrets, Stages, has_http, stages};
+use super::{ClusterSecrets, Stages, federation, has_http, stages};
 use crate::crd::{ConsulCluster, Stage};
 
 /// Mount path of the files.
@@ -30,7 +30,13 @@ pub(crate) fn data(secrets: &ClusterSecrets, server: bool) -> Map<String, Value>
     let mut put = |name: &str, text: &str| {
         all.insert(name.to_owned(), json!(STANDARD.encode(text)));
     };
-    put(AUTHORITIES, &secrets.authorities);
+    match server {
+        true => put(AUTHORITIES, &secrets.server_authorities()),
+        false => put(AUTHORITIES, &secrets.authorities),
+    }
+    if let Some(config) = secrets.federation.server_config().filter(|_| server) {
+        put(federation::FILE, &config.to_string());
+    }
     let pair = if server {
         Some(&secrets.server)
     } else {
@@ -69,6 +75,16 @@ pub(crate) fn arguments(cluster: &ConsulCluster) -> Vec<String> {
         .filter(|(stage, _)| *stage > Stage::Disabled);
     on.map(|(_, file)| format!("-config-file={MOUNT}/{file}"))
         .collect()
+}
+
+/// Arguments of the agents of a secondary datacenter. The primary needs none.
+pub(crate) fn federation_arguments(cluster: &ConsulCluster, server: bool) -> Vec<String> {
+    let Some(primary) = cluster.spec.secondary_of() else {
+        return Vec::new();
+    };
+    let mut args = vec![format!("-hcl=primary_datacenter = {primary:?}")];
+    args.extend(server.then(|| format!("-config-file={MOUNT}/{}", federation::FILE)));
+    args
 }
 
 /// The stages in a command line: the reverse of [`arguments`].

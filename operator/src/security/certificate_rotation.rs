@@ -79,10 +79,11 @@ pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> 
         } else {
             secrets.client.as_ref()
         };
-        digest_of(
-            Some(&secrets.authorities),
-            pair.map(|pair| pair.cert.as_str()),
-        )
+        let authorities = match server {
+            true => secrets.server_authorities(),
+            false => secrets.authorities.clone(),
+        };
+        digest_of(Some(&authorities), pair.map(|pair| pair.cert.as_str()))
     };
     let (servers, clients) = (expected(true), expected(false));
     let files = evidence.files.iter();

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use super::Stages;
+use super::{Stages, federation};
 
 /// Annotation with the stages, for example `gossip=Full,tls=Full,acl=Full`. Volume claims have it,
 /// too.
@@ -21,9 +21,10 @@ const DONE: &str = "consulcluster.dev/done-";
 /// Annotation that records that the Secret was lost and rebuilt.
 const MADE_AGAIN: &str = "consulcluster.dev/made-again";
 
-/// Whether the Secret has this key only while something is being replaced.
+/// Whether the Secret has this key only for a time, for example while something is being replaced.
 pub(crate) fn is_temporary(key: &str) -> bool {
-    key.starts_with("next-") || matches!(key, "gossip-next.key" | "gossip-old.key")
+    key.starts_with("next-")
+        || matches!(key, "gossip-next.key" | "gossip-old.key" | federation::FILE)
 }
 
 /// All keys, certificates and tokens of a cluster. `Debug` does not show them.
@@ -55,6 +56,8 @@ pub(crate) struct ClusterSecrets {
     pub done: BTreeMap<String, String>,
     /// Whether the Secret was rebuilt.
     pub rebuild: RebuildState,
+    /// What it has of other datacenters.
+    pub federation: federation::State,
 }
 
 /// Whether the Secret is the original one or was rebuilt from the Secrets that pods mount. The
@@ -130,7 +133,7 @@ impl SecretData<'_> {
         text.ok_or_else(|| InvalidSecret(format!("{key} is missing")))
     }
 
-    fn pair(&self, name: &str) -> Result<Option<Pair>, InvalidSecret> {
+    pub(super) fn pair(&self, name: &str) -> Result<Option<Pair>, InvalidSecret> {
         let cert = self.maybe(&format!("{name}.crt"))?;
         let key = || self.text(&format!("{name}.key"));
         cert.map(|cert| Ok(Pair { cert, key: key()? })).transpose()
@@ -177,6 +180,13 @@ impl ClusterSecrets {
             Some(_) => RebuildState::InProgress,
         };
         let since = held.text("gossip.since")?.trim().parse();
+        // The parser's error may quote a token.
+        let state = held
+            .maybe(federation::FILE)?
+            .map(|text| serde_json::from_str(&text));
+        let state = state
+            .transpose()
+            .map_err(|_| InvalidSecret(format!("{} is damaged", federation::FILE)))?;
         let secrets = ClusterSecrets {
             stages,
             gossip_key: held.text("gossip.key")?,
@@ -198,6 +208,7 @@ impl ClusterSecrets {
             },
             done: done.collect(),
             rebuild,
+            federation: state.unwrap_or_default(),
         };
         secrets.check()?;
         Ok(secrets)
@@ -290,6 +301,12 @@ impl ClusterSecrets {
             pair("next-server", Some(&next.server));
             pair("next-client", next.client.as_ref());
             put("next-ca.crt".to_owned(), &next.authorities);
+        }
+        if self.federation != federation::State::default() {
+            put(
+                federation::FILE.to_owned(),
+                &json!(self.federation).to_string(),
+            );
         }
         let Tokens {
             management,

@@ -5,6 +5,7 @@ use std::fmt;
 
 use agent_env::Random;
 
+use super::federation::{self, Record, Records};
 use super::gossip_key::{self, KeyOp, Keyring};
 use super::{
     ClusterSecrets, RebuildState, Stages, UserSecrets, certificate_rotation, external_agents, next,
@@ -26,6 +27,8 @@ pub(crate) struct Evidence {
     pub tokens_known: bool,
     /// The gossip keyring. None if it was not needed or could not be read.
     pub keyring: Option<Vec<Keyring>>,
+    /// The records of all datacenters. None without a federation, or if they could not be read.
+    pub records: Option<Records>,
     /// Current time, in seconds since 1970.
     pub now: i64,
 }
@@ -41,6 +44,8 @@ pub(crate) enum Action {
     CreateTokens,
     /// Change the gossip keyring.
     Keyring(KeyOp, String),
+    /// Tell the operators of other datacenters about this one.
+    Publish(Record),
     /// Tell these agents to reload their files.
     Reload(Vec<String>),
     /// Save the changed secrets, with the reason. The agents' files and arguments follow from them.
@@ -54,6 +59,9 @@ impl fmt::Display for Action {
             Action::Nothing => f.write_str("everything matches the spec"),
             Action::Wait(what) => write!(f, "waiting for {what}"),
             Action::CreateTokens => f.write_str("creating the ACL tokens for agents and DNS"),
+            Action::Publish(_) => {
+                f.write_str("publishing the CAs of this datacenter to the others")
+            }
             Action::Keyring(op, _) => f.write_str(match op {
                 KeyOp::Install => "installing the new gossip key on all agents",
                 KeyOp::Use => "switching all agents to the new gossip key",
@@ -82,31 +90,63 @@ pub(crate) fn decide(
     if stages.acl > Stage::Disabled && !evidence.tokens_known {
         return Action::CreateTokens;
     }
-    if gossip_key::rotation_in_progress(secrets) && stages.gossip > Stage::Disabled {
-        let Some(pools) = &evidence.keyring else {
-            return Action::Wait("a server to return the gossip keyring".to_owned());
-        };
-        if let Some(next) = gossip_key::next(secrets, pools, evidence.now) {
-            return next;
-        }
+    if let Some(next) = federation::follow(cluster, secrets, user_secrets, evidence) {
+        return next;
     }
+    // Another datacenter may be away for longer than the certificates are valid.
+    let key_wait = match continue_key_rotation(cluster, secrets, evidence) {
+        Some(wait @ Action::Wait(_)) if cluster.spec.federation.is_some() => Some(wait),
+        Some(next) => return next,
+        None => None,
+    };
     if stages.tls > Stage::Disabled
         && let Some(next) = certificate_rotation::reload_outdated(secrets, evidence)
     {
         return next;
     }
     if let Some(next) = &secrets.next {
-        return certificate_rotation::continue_rotation(secrets, next);
+        return match federation::wait_for_trust(cluster, secrets, next, evidence.records.as_ref()) {
+            Some(wait) => federation::publish(cluster, secrets, evidence).unwrap_or(wait),
+            None => certificate_rotation::continue_rotation(secrets, next),
+        };
     }
     if let Some(stages) = next(&cluster.spec, stages) {
         return advance_stages(cluster, secrets, stages, evidence);
     }
     certificate_rotation::start(cluster, secrets, user_secrets, evidence.now)
+        .or_else(|| federation::publish(cluster, secrets, evidence))
+        .or(key_wait)
         .or_else(|| {
             gossip_key::start_rotation(cluster, secrets, user_secrets, evidence.now, random)
         })
         .or_else(|| finish_rebuild(secrets))
         .unwrap_or(Action::Nothing)
+}
+
+/// The next action of a gossip key rotation. The primary datacenter rotates the key of all.
+fn continue_key_rotation(
+    cluster: &ConsulCluster,
+    secrets: &ClusterSecrets,
+    evidence: &Evidence,
+) -> Option<Action> {
+    let rotates =
+        gossip_key::rotation_in_progress(secrets) && secrets.stages.gossip > Stage::Disabled;
+    if !rotates || cluster.spec.secondary_of().is_some() {
+        return None;
+    }
+    let Some(pools) = &evidence.keyring else {
+        let what = match cluster.spec.federation {
+            Some(_) => "the agents of all datacenters to return their gossip keyring",
+            None => "a server to return the gossip keyring",
+        };
+        return Some(Action::Wait(what.to_owned()));
+    };
+    match gossip_key::next(secrets, pools, evidence.now)? {
+        save @ Action::Save(..) => {
+            federation::wait_for_key(cluster, secrets, evidence.records.as_ref()).or(Some(save))
+        }
+        other => Some(other),
+    }
 }
 
 /// Decides on the next action for a cluster that is not steady, while [`certificate_rotation::is_renewing`]. It may stay
@@ -131,6 +171,9 @@ pub(crate) fn decide_at_rest(
     now: i64,
 ) -> Action {
     match &secrets.next {
+        Some(next) if federation::wait_for_trust(cluster, secrets, next, None).is_some() => {
+            Action::Nothing
+        }
         Some(next) => certificate_rotation::continue_rotation(secrets, next),
         None => certificate_rotation::start(cluster, secrets, user_secrets, now)
             .unwrap_or(Action::Nothing),

@@ -47,6 +47,11 @@ pub(crate) fn rotation_in_progress(secrets: &ClusterSecrets) -> bool {
         || secrets.rebuild == RebuildState::InProgress
 }
 
+/// Whether the annotation asks for a new key.
+pub(crate) fn is_key_requested(cluster: &ConsulCluster, secrets: &ClusterSecrets) -> bool {
+    rotation_request(cluster, secrets, ROTATE_KEY).is_some()
+}
+
 /// Starts a rotation that was requested, or that is due.
 pub(super) fn start_rotation(
     cluster: &ConsulCluster,
@@ -55,7 +60,7 @@ pub(super) fn start_rotation(
     now: i64,
     random: &dyn Random,
 ) -> Option<Action> {
-    if secrets.stages.gossip == Stage::Disabled {
+    if secrets.stages.gossip == Stage::Disabled || cluster.spec.secondary_of().is_some() {
         return None;
     }
     let mut kept = secrets.clone();

@@ -8,6 +8,7 @@ use agent_client::tls::issue::{self, Authority, Names, Pair};
 use agent_env::Random;
 use agent_types::GossipKey;
 
+use super::federation::Export;
 use super::user_secrets::{UserCertificate, UserSecrets};
 use super::{ClusterSecrets, NextCertificates, RebuildState, Stages, Tokens, certificate_name};
 use crate::crd::{ConsulCluster, TlsMode};
@@ -32,12 +33,17 @@ pub(crate) fn issue(
     if let Some(problem) = user_secrets.problem() {
         return Err(problem);
     }
+    let export = user_secrets.federation.clone().transpose()?;
+    let mut first = certificates(cluster, user_secrets, None)?;
+    if let Some(export) = &export {
+        first = export.first_certificates(cluster, first, now)?;
+    }
     let NextCertificates {
         authorities,
         signer,
         server,
         client,
-    } = certificates(cluster, user_secrets, None)?;
+    } = first;
     let token = || random.uuid().to_string();
     let given_text = |found: &Option<Result<String, String>>| match found {
         Some(Ok(text)) => Some(text.clone()),
@@ -45,7 +51,10 @@ pub(crate) fn issue(
     };
     Ok(ClusterSecrets {
         stages,
-        gossip_key: given_text(&user_secrets.gossip_key)
+        gossip_key: export
+            .as_ref()
+            .map(|export| export.gossip_key.clone())
+            .or_else(|| given_text(&user_secrets.gossip_key))
             .unwrap_or_else(|| GossipKey::random(|| random.next_u64()).to_string()),
         gossip_next: None,
         gossip_old: None,
@@ -64,6 +73,7 @@ pub(crate) fn issue(
         },
         done: BTreeMap::new(),
         rebuild: RebuildState::Original,
+        federation: export.as_ref().map(Export::state).unwrap_or_default(),
     })
 }
 
@@ -144,7 +154,7 @@ pub(super) fn has_external_names(cluster: &ConsulCluster, certificate: &str) -> 
 /// All servers share one certificate, and so do all clients, because pods come and go.
 fn certificate(cluster: &ConsulCluster, signer: &Pair, server: bool) -> Result<Pair, String> {
     let role_name = certificate_name(cluster, server);
-    let mut dns = vec![role_name.clone(), "localhost".to_owned()];
+    let mut dns = vec![role_name, "localhost".to_owned()];
     let mut ips = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
     if server {
         let external = external_names(cluster);
@@ -163,8 +173,32 @@ fn certificate(cluster: &ConsulCluster, signer: &Pair, server: bool) -> Result<P
             format!("*.{set}.{namespace}.svc.{domain}"),
         ]);
     }
+    sign(cluster, signer, dns, ips)
+}
+
+/// A certificate for the first start of the servers or clients of another datacenter.
+pub(super) fn for_datacenter(
+    cluster: &ConsulCluster,
+    signer: &Pair,
+    datacenter: &str,
+    server: bool,
+) -> Result<Pair, String> {
+    let dns = vec![
+        super::name_in_datacenter(cluster, datacenter, server),
+        "localhost".to_owned(),
+    ];
+    sign(cluster, signer, dns, Vec::new())
+}
+
+/// Issues a certificate for these names. The first one is its common name.
+fn sign(
+    cluster: &ConsulCluster,
+    signer: &Pair,
+    dns: Vec<String>,
+    ips: Vec<IpAddr>,
+) -> Result<Pair, String> {
     let names = Names {
-        common_name: role_name,
+        common_name: dns.first().cloned().unwrap_or_default(),
         dns,
         ips,
         // Clients serve HTTPS, too.

@@ -12,7 +12,9 @@ use serde_json::Value;
 
 use super::agent_files::{self, AUTHORITIES, TOKEN};
 use super::cluster_secrets::SecretData;
-use super::{ClusterSecrets, Data, InvalidSecret, RebuildState, Stages, Tokens, bundle, issue};
+use super::{
+    ClusterSecrets, Data, InvalidSecret, RebuildState, Stages, Tokens, bundle, federation, issue,
+};
 use crate::crd::{ConsulCluster, Stage};
 use crate::names;
 
@@ -67,6 +69,10 @@ pub(crate) fn rebuild(
         // Unknown, so rotation requests may be applied again.
         done: BTreeMap::new(),
         rebuild: RebuildState::InProgress,
+        federation: match servers.has(federation::FILE) {
+            true => federation::State::from_server_config(&servers.json(federation::FILE)?),
+            false => federation::State::default(),
+        },
     };
     let check = secrets.check();
     check

@@ -44,6 +44,11 @@ impl Stages {
         Some(stages)
     }
 
+    /// Whether everything is enforced.
+    pub(crate) fn are_full(self) -> bool {
+        [self.gossip, self.tls, self.acl] == [Stage::Full; 3]
+    }
+
     /// Whether the stages differ by at most one step.
     pub(crate) fn is_near(self, other: Self) -> bool {
         let near = |one: Stage, other: Stage| (one as i8 - other as i8).abs() <= 1;

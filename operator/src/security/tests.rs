@@ -132,6 +132,7 @@ impl World {
             outside: self.outside.clone(),
             tokens_known: self.tokens,
             keyring: Some(vec![pool]),
+            records: None,
             now: self.now,
         }
     }
@@ -184,6 +185,7 @@ impl World {
         match next {
             Action::Nothing => return false,
             Action::Wait(what) => panic!("waits for {what}: {:?}", self.story),
+            Action::Publish(_) => panic!("there is no federation"),
             Action::CreateTokens => {
                 self.tokens = true;
                 self.story.push("tokens".into());

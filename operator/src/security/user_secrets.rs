@@ -9,6 +9,7 @@ use agent_types::GossipKey;
 use uuid::Uuid;
 
 use super::certificate_name;
+use super::federation::Export;
 use crate::crd::{ConsulCluster, SecretRef, TlsMode};
 
 /// Data of a Secret.
@@ -23,7 +24,13 @@ pub(crate) fn names(cluster: &ConsulCluster) -> BTreeSet<&str> {
         clients(cluster),
     ];
     let refs = refs.into_iter().flatten();
-    refs.map(|of| of.name.as_str()).collect()
+    refs.map(|of| of.name.as_str())
+        .chain(exported(cluster))
+        .collect()
+}
+
+fn exported(cluster: &ConsulCluster) -> Option<&str> {
+    cluster.spec.federation.as_ref()?.secret_name.as_deref()
 }
 
 fn key(cluster: &ConsulCluster) -> Option<&SecretRef> {
@@ -69,6 +76,8 @@ pub(crate) struct UserSecrets {
     pub clients: Option<Result<UserCertificate, String>>,
     /// Management token.
     pub management: Option<Result<String, String>>,
+    /// What the primary datacenter has exported.
+    pub federation: Option<Result<Export, String>>,
 }
 
 impl UserSecrets {
@@ -105,6 +114,10 @@ impl UserSecrets {
                     Err(why) => Err(format!("Secret {}: {key}: {why}", of.name)),
                 }
             }),
+            federation: exported(cluster).map(|name| match secrets.get(name) {
+                Some(data) => Export::read(cluster, data).map_err(|why| format!("Secret {name}: {why}")),
+                None => Err(format!("Secret {name} is missing: export it from the primary datacenter with kubectl consulcluster federation-secret")),
+            }),
             servers: servers(cluster).map(|of| certified(of, true)),
             clients: clients(cluster).map(|of| certified(of, false)),
             management: token(cluster).map(|of| {
@@ -124,6 +137,7 @@ impl UserSecrets {
             servers,
             clients,
             management,
+            federation,
         } = self;
         fn error<T>(found: Option<&Result<T, String>>) -> Option<String> {
             found?.as_ref().err().cloned()
@@ -132,6 +146,7 @@ impl UserSecrets {
             .or_else(|| error(servers.as_ref()))
             .or_else(|| error(clients.as_ref()))
             .or_else(|| error(management.as_ref()))
+            .or_else(|| error(federation.as_ref()))
     }
 }
 

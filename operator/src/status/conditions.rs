@@ -1,13 +1,15 @@
 //! Computes the conditions. What cannot be observed is `Unknown`, so that a dead cluster does not
 //! keep its last `True`.
 
+mod federation;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
 use super::{alarms, foreign, stall_reason};
 use crate::crd::condition;
 use crate::observe::{BootstrapState, GossipStatus};
-use crate::plan::{ClusterState, Slot, Step, Waiting, explained};
+use crate::plan::{ClusterState, FEDERATED, Slot, Step, Waiting, explained};
 use crate::problem::Problem;
 
 /// Status, reason and message of a condition.
@@ -64,7 +66,12 @@ pub(super) fn conditions(
         (condition::AVAILABLE, available),
         (condition::CONSISTENT, consistent),
     ];
+    let federated = state
+        .desired
+        .is_federated
+        .then(|| federation::federated(state, step));
     said.into_iter()
+        .chain(federated.map(|said| (FEDERATED, said)))
         .map(|(name, said)| to_condition(name, said, before, now, generation))
         .collect()
 }
@@ -130,6 +137,7 @@ fn ready(step: &Step, needed: [&ConditionValue; 4]) -> ConditionValue {
         Step::StartCopy { .. } | Step::Wait(Waiting::Copy { .. }) => {
             no("Copying", step.to_string())
         }
+        Step::Wait(Waiting::Federation(_)) => no("Federating", step.to_string()),
         other => no("Progressing", other.to_string()),
     }
 }

@@ -81,3 +81,71 @@ fn settings_that_would_cut_off_agents_are_refused_with_a_remedy() {
         ),
     ]);
 }
+
+#[test]
+fn a_federation_that_cannot_work_is_refused_with_a_remedy() {
+    let spec = |datacenter: &str, secret: Option<&str>, more: Value| {
+        let mut federation = json!({"primaryDatacenter": "dc1"});
+        if let Some(secret) = secret {
+            federation["secretName"] = json!(secret);
+        }
+        let mut spec = crate::secure::with_security(json!({
+            "datacenter": datacenter, "externalAccess": {"type": "HostPort"}, "federation": federation,
+        }));
+        for (field, value) in more.as_object().into_iter().flatten() {
+            spec[field] = value.clone();
+        }
+        spec.as_object_mut()
+            .expect("an object")
+            .retain(|_, value| !value.is_null());
+        spec
+    };
+    let (none, secret) = (Value::Null, Some("exported"));
+    let alone = spec("dc2", None, json!({"federation": null}));
+    check(&[
+        (
+            None,
+            spec("dc1", None, json!({"externalAccess": null})),
+            "federation needs externalAccess",
+        ),
+        (
+            None,
+            spec("dc1", None, json!({"acl": {"enabled": false}})),
+            "enable gossip, tls and acl",
+        ),
+        (
+            None,
+            spec("dc1", secret, none.clone()),
+            "not allowed in the primary",
+        ),
+        (
+            None,
+            spec("dc2", None, none.clone()),
+            "kubectl consulcluster federation-secret",
+        ),
+        (
+            None,
+            spec("dc2", secret, json!({"gossip": {"rotateDays": 30}})),
+            "gossip key of the primary",
+        ),
+        (
+            None,
+            spec(
+                "dc1",
+                None,
+                json!({"config": {"primary_datacenter": "dc3"}}),
+            ),
+            "remove that key from config",
+        ),
+        (
+            Some(alone.clone()),
+            spec("dc2", secret, none.clone()),
+            "create another ConsulCluster",
+        ),
+        (
+            Some(spec("dc2", secret, none)),
+            alone,
+            "create another ConsulCluster",
+        ),
+    ]);
+}

@@ -37,10 +37,13 @@ fn clients_with_persistent_data_keep_their_services_when_their_pods_are_replaced
     let env = TestEnv::new("client-data");
     allow_host_access(&env);
     let directory = tempfile::tempdir().expect("a directory");
+    // The nodes of the provider `bare` share their files.
+    let nodes = env.kube.get("/api/v1/nodes").expect("nodes");
+    let node = json!({"kubernetes.io/hostname": nodes["items"][0]["metadata"]["name"]});
     let pods = json!({"hostPorts": true, "hostPath": directory.path()});
     env.apply(
         "c",
-        json!({"servers": 1, "clients": 1, "clientDaemonSet": true, "clientPods": pods}),
+        json!({"servers": 1, "clients": 1, "clientDaemonSet": true, "clientPods": pods, "nodeSelector": node}),
     );
     env.wait_ready("c");
     let refusal = plugin(&env, &["dns"]).expect_err("there is no Service for DNS");

@@ -73,11 +73,13 @@ fn check_both_directions(env: &TestEnv, machine: &Machine, token: &str) {
         node,
     );
 
-    let members = get_with_token(env, pod, "/v1/agent/members", token).expect("members");
-    for member in members.as_array().expect("a list") {
-        assert!(machine.has_route(text(&member["Addr"])), "{member}");
-        assert_eq!(member["Status"], 1, "{member}");
-    }
+    wait_for("the machine has a route to every member", || {
+        let members = get_with_token(env, pod, "/v1/agent/members", token)?;
+        let is_reached =
+            |member: &Value| member["Status"] == 1 && machine.has_route(text(&member["Addr"]));
+        let mut all = members.as_array().expect("a list").iter();
+        all.all(is_reached).then_some(()).ok_or(members.to_string())
+    });
     let bank = get_with_token(env, pod, "/v1/catalog/service/bank", token);
     assert_eq!(bank, Ok(json!([])));
     put(
@@ -112,11 +114,21 @@ fn a_machine_joins_through_host_ports() {
     let env = TestEnv::new("host-ports");
     allow_host_access(&env);
     let access = json!({"type": "HostPort", "certificateNames": ["consul.example", "10.0.0.1"]});
-    let spec = json!({"servers": 1, "clientDaemonSet": true, "dns": {}, "externalAccess": access});
+    let nodes = env.node_addresses();
+    let servers = if nodes.len() >= 3 { 3 } else { 1 };
+    let spec =
+        json!({"servers": servers, "clientDaemonSet": true, "dns": {}, "externalAccess": access});
     env.apply("c", with_security(spec));
     env.wait_ready("c");
     let token = secret_value(&env, "c-security", "token").expect("a token");
     check_both_directions(&env, &machine, &token);
+
+    // The servers keep their addresses when they restart.
+    let before = env.server_uids("c");
+    plugin(&env, &["restart"]).expect("a restart is requested");
+    env.wait_replaced("c", &before);
+    let is_node = |address: &str| nodes.iter().any(|node| address == format!("{node}:8300"));
+    wait_advertised(&env, &token, is_node);
 }
 
 #[test]

@@ -126,6 +126,9 @@ fn files(
         "data_dir": args.data_dir,
         "retry_join": servers,
     });
+    if let Some(primary) = spec.secondary_of() {
+        config["primary_datacenter"] = json!(primary);
+    }
     let mut files = Vec::new();
     if let Some(secrets) = secrets.filter(|secrets| secrets.stages.gossip > Stage::Disabled) {
         config["encrypt"] = json!(secrets.gossip_key);

@@ -3,7 +3,7 @@
 use crate::backup::data_copy;
 use crate::crd::{ConsulClusterStatus, condition};
 use crate::observe::{Observed, RaftData};
-use crate::plan::{ClusterState, Desired, Slot, Step};
+use crate::plan::{ClusterState, Desired, FEDERATED, Slot, Step};
 use crate::problem::Problem;
 use crate::status::alarms;
 
@@ -136,6 +136,7 @@ pub(crate) fn status_changes(
     for (name, reason) in [
         (condition::BOOTSTRAPPED, "Bootstrapped"),
         (condition::READY, "Ready"),
+        (FEDERATED, "Federated"),
     ] {
         if holds(after, name) && !holds(before, name) {
             events.push(normal(reason, text(name)));
@@ -153,6 +154,14 @@ pub(crate) fn status_changes(
         events.push(ClusterEvent {
             warning: true,
             ..normal("Unavailable", note)
+        });
+    }
+    let mut conditions = after.conditions.iter();
+    let is_broken = conditions.any(|c| c.type_ == FEDERATED && c.status == "False");
+    if holds(before, FEDERATED) && is_broken {
+        events.push(ClusterEvent {
+            warning: true,
+            ..normal("FederationDegraded", text(FEDERATED))
         });
     }
     for foreign_server in &after.foreign {

@@ -44,6 +44,9 @@ impl Kube {
         &mut self,
         observed: &Observed,
     ) -> Result<SecurityOutcome, Error> {
+        if let Some(outcome) = self.record_federation(observed).await? {
+            return Ok(outcome);
+        }
         let mut outcome = self.reconcile_security(observed).await?;
         self.awaited = match self.reload_daemons(observed).await {
             // Nothing depends on it immediately, so it is retried.
@@ -52,6 +55,12 @@ impl Kube {
         };
         if self.awaited.is_some() {
             outcome.requeue_after.get_or_insert(LATER);
+        }
+        if self.desired.is_federated {
+            self.reconnect(observed).await;
+            outcome
+                .requeue_after
+                .get_or_insert(super::federation::INTERVAL);
         }
         Ok(outcome)
     }

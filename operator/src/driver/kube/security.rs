@@ -164,6 +164,16 @@ impl Kube {
 
     /// A setting in the spec that is not possible.
     fn refused(&self) -> Option<String> {
+        if let Some(primary) = self.cluster.spec.secondary_of()
+            && self
+                .secrets
+                .as_ref()
+                .is_some_and(|secrets| security::is_key_requested(&self.cluster, secrets))
+        {
+            return Some(format!(
+                "all datacenters have the gossip key of {primary}: remove the annotation consulcluster.dev/rotate-gossip-key, and set it there"
+            ));
+        }
         let off = self
             .cluster
             .spec

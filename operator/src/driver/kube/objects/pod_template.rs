@@ -254,6 +254,7 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
         "-retry-interval=5s".to_owned(),
     ]);
     args.extend(agent_files::arguments(cluster));
+    args.extend(agent_files::federation_arguments(cluster, what.is_server()));
     // Kubernetes would expand `$(`.
     args.extend(spec.extra_args.iter().map(|arg| arg.replace("$(", "$$(")));
     args

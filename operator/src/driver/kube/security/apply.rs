@@ -67,6 +67,7 @@ impl Kube {
             Action::Nothing | Action::Wait(_) => Ok(()),
             Action::Save(secrets, _) => self.save_secrets(secrets).await,
             Action::CreateTokens => self.create_tokens(observed).await,
+            Action::Publish(record) => self.publish_record(observed, record).await,
             Action::Keyring(op, key) => {
                 let method = match op {
                     KeyOp::Install => Method::POST,
@@ -95,9 +96,14 @@ impl Kube {
     }
 
     /// Creates the operator's management token in the primary datacenter, with the replication token: a secondary
-    /// datacenter creates no initial one. Does nothing without a replication token in the spec. Safe to repeat.
+    /// datacenter creates no initial one. Does nothing without a replication token. Safe to repeat.
     pub async fn create_token_in_primary(&self, observed: &Observed) {
-        let replication = security::AgentAcl::of(&self.cluster.spec).replication;
+        let exported = self
+            .secrets
+            .as_ref()
+            .and_then(|secrets| secrets.federation.replication_token.clone());
+        let replication =
+            exported.or_else(|| Some(security::AgentAcl::of(&self.cluster.spec).replication?.0));
         let (Some(secrets), Some(replication), Ok(())) =
             (&self.secrets, replication, self.check_leadership())
         else {
@@ -105,13 +111,13 @@ impl Kube {
         };
         let token = json!({
             "SecretID": secrets.tokens.management,
-            "Description": format!("Operator of ConsulCluster {}/{}", self.namespace, self.name),
+            "Description": format!("Operator of ConsulCluster {}/{} in datacenter {}", self.namespace, self.name, self.desired.datacenter),
             "Policies": [{"Name": "global-management"}],
         });
         let (path, body) = ("/v1/acl/token", token.to_string());
         // It is refused until the replication has started, and once the token exists.
         match self
-            .ask_leader(observed, Method::PUT, path, body, Some(&replication.0))
+            .ask_leader(observed, Method::PUT, path, body, Some(&replication))
             .await
         {
             Ok(_) => tracing::info!(

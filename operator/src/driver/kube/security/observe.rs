@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::FutureExt as _;
 use http::Method;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -61,8 +62,14 @@ impl Kube {
             }
             evidence.tokens_known = known;
         }
-        if security::rotation_in_progress(secrets) {
-            let path = "/v1/operator/keyring";
+        evidence.records = self.records(observed).boxed().await;
+        let awaited =
+            security::federation::awaited_key(&self.cluster, secrets, evidence.records.as_ref());
+        if security::rotation_in_progress(secrets) || awaited.is_some() {
+            let path = match self.desired.secondary_of {
+                Some(_) => "/v1/operator/keyring?local-only=true",
+                None => "/v1/operator/keyring",
+            };
             let token = Some(secrets.tokens.management.as_str());
             let said = self.ask_leader(observed, Method::GET, path, String::new(), token);
             let pools = said.await.ok();

@@ -73,6 +73,13 @@ impl Kube {
             self.secrets = self.rebuild_secrets(now).await?;
         }
         if let Some(secrets) = &self.secrets {
+            if self.cluster.spec.secondary_of().is_some()
+                && secrets.federation.replication_token.is_none()
+            {
+                return Err(Error::Incomplete(format!(
+                    "Secret {name} is of an earlier cluster that was no secondary datacenter: give this one another name, or delete that Secret and the earlier volumes"
+                )));
+            }
             versions.insert(name, self.secrets_version.clone());
             versions.extend(versions_of(&self.api(), &self.mounted_secrets()).await?);
             let security = security_status(secrets);
@@ -299,7 +306,10 @@ impl Kube {
     }
 
     /// Replaces the Secret that was read.
-    pub(super) async fn save_secrets(&self, secrets: &ClusterSecrets) -> Result<(), Error> {
+    pub(in super::super) async fn save_secrets(
+        &self,
+        secrets: &ClusterSecrets,
+    ) -> Result<(), Error> {
         let Some(version) = &self.secrets_version else {
             return Err(Error::Changed("the Secret does not exist".to_owned()));
         };

@@ -1,0 +1,23 @@
+# Two datacenters. Each belongs in a Kubernetes cluster of its own: apply `east` in one, export the Secret
+#   kubectl consulcluster federation-secret east --datacenter west | kubectl --context west apply -f -
+# and apply `west` in the other.
+apiVersion: consulcluster.dev/v1alpha1
+kind: ConsulCluster
+metadata:
+  name: east
+spec:
+  datacenter: east
+  externalAccess: {type: LoadBalancer, agents: false}
+  federation:
+    primaryDatacenter: east
+---
+apiVersion: consulcluster.dev/v1alpha1
+kind: ConsulCluster
+metadata:
+  name: west
+spec:
+  datacenter: west
+  externalAccess: {type: LoadBalancer, agents: false}
+  federation:
+    primaryDatacenter: east
+    secretName: consul-federation

@@ -1,0 +1,141 @@
+//! Connects a secondary datacenter to the primary, and verifies each part of that once.
+//!
+//! After that nothing here depends on the primary: a secondary datacenter serves, heals and is updated
+//! without it.
+
+use std::fmt::{self, Display, Formatter};
+
+use serde::{Deserialize, Serialize};
+
+use super::cluster_state::ClusterState;
+use super::{Step, Waiting};
+use crate::observe::Replication;
+
+/// Type of the condition that says whether gossip and requests reach all other datacenters.
+pub(crate) const FEDERATED: &str = "Federated";
+
+/// The check of a new secondary datacenter that has not passed yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum FederationCheck {
+    /// The leader has not listed the WAN pool.
+    Members,
+    /// The leader sees no live server of the primary, and is told to join those at these addresses.
+    Join(Vec<String>),
+    /// A request to the primary fails with this error.
+    Request(String),
+    /// ACLs are not replicated, because of this error if there is one.
+    Replication(Option<String>),
+    /// This server is not alive in the WAN pool.
+    Server(String),
+    /// The agents still have the exported certificates.
+    Certificates,
+}
+
+/// Comes before the wait for the operator's token, which a secondary datacenter only accepts when it
+/// replicates ACLs.
+pub(super) fn connect(state: &ClusterState<'_>) -> Option<Step> {
+    state
+        .leader
+        .filter(|leader| !leader.answers.denied.is_empty())?;
+    connection(state)
+}
+
+/// Comes after everything that heals or changes the servers, so that it holds up nothing but the
+/// readiness. The driver records the federation as verified when it gets past this stage.
+pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
+    let federation = &state.observed.federation;
+    if state.desired.secondary_of.is_none() || federation.verified || state.leader.is_none() {
+        return None;
+    }
+    let own = federation.alive(&state.desired.datacenter);
+    let is_member = |name: &String| own.is_some_and(|own| own.servers.contains(name));
+    let mut servers = state.desired.wanted().iter().map(|slot| &slot.name);
+    connection(state)
+        .or_else(|| {
+            wait(FederationCheck::Server(
+                servers.find(|name| !is_member(name))?.clone(),
+            ))
+        })
+        .or_else(|| {
+            wait(FederationCheck::Certificates).filter(|_| federation.has_exported_certificates)
+        })
+}
+
+/// The step towards gossip with the primary, requests to it, and replication from it, in this order.
+fn connection(state: &ClusterState<'_>) -> Option<Step> {
+    let federation = &state.observed.federation;
+    let primary = state.desired.secondary_of.as_ref()?;
+    if federation.datacenters.is_none() {
+        return wait(FederationCheck::Members);
+    }
+    let Some(datacenter) = federation.alive(primary) else {
+        return wait(FederationCheck::Join(federation.primary_addresses.clone()));
+    };
+    match (&datacenter.error, &federation.replication) {
+        (Some(error), _) => wait(FederationCheck::Request(error.clone())),
+        (None, Replication::Pending) => wait(FederationCheck::Replication(None)),
+        (None, Replication::Failed(error)) => {
+            wait(FederationCheck::Replication(Some(error.clone())))
+        }
+        (None, Replication::Running) => None,
+    }
+}
+
+fn wait(check: FederationCheck) -> Option<Step> {
+    Some(Step::Wait(Waiting::Federation(check)))
+}
+
+impl FederationCheck {
+    /// What to do if it does not pass.
+    pub(super) fn remedy(&self) -> &'static str {
+        match self {
+            FederationCheck::Join(_) => {
+                "check that the servers reach these addresses with TCP and UDP, or export the Secret again if they have changed"
+            }
+            FederationCheck::Members | FederationCheck::Server(_) => {
+                "check that all servers reach each other's external addresses on port 8302, with TCP and UDP"
+            }
+            FederationCheck::Request(_) => {
+                "check that the servers reach those of the primary on port 8300, and that the primary has a leader"
+            }
+            FederationCheck::Replication(_) => {
+                "check that the primary still has the replication token and its policy, and read the leader's log"
+            }
+            FederationCheck::Certificates => {
+                "see status.security.message: every other datacenter has to trust the new CA first"
+            }
+        }
+    }
+}
+
+impl Display for FederationCheck {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            FederationCheck::Members => f.write_str("the leader has not listed the WAN pool yet"),
+            FederationCheck::Join(addresses) => write!(
+                f,
+                "joining the primary datacenter at {}",
+                addresses.join(", ")
+            ),
+            FederationCheck::Request(error) => {
+                write!(f, "a request to the primary datacenter fails: {error}")
+            }
+            FederationCheck::Replication(None) => {
+                f.write_str("the ACLs of the primary datacenter are not replicated yet")
+            }
+            FederationCheck::Replication(Some(error)) => {
+                write!(
+                    f,
+                    "the ACLs of the primary datacenter are not replicated: {error}"
+                )
+            }
+            FederationCheck::Server(server) => {
+                write!(f, "{server} is not alive in the WAN pool yet")
+            }
+            FederationCheck::Certificates => f.write_str(
+                "the exported certificates are being replaced by those of this datacenter's own CA",
+            ),
+        }
+    }
+}

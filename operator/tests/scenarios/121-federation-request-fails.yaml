@@ -1,0 +1,38 @@
+fact: "Gossip with the primary does not show that its server port is open."
+spec: {servers: 3, datacenter: dc2, externalAccess: {type: HostPort}, federation: {primaryDatacenter: dc1, secretName: exported}}
+observed:
+  bootstrap:
+    done: 00000000-0000-0000-0000-00000000000a
+  servers:
+    demo-server-0:
+      process: {running: {uptimeSeconds: 60}}
+      raftData: present
+      answers:
+        cluster: 00000000-0000-0000-0000-00000000000a
+        raft: {lastLogIndex: 100, term: 2, numPeers: 2}
+        members: [{name: demo-server-0}, {name: demo-server-1}, {name: demo-server-2}]
+        denied: ACL not found
+    demo-server-1:
+      process: {running: {uptimeSeconds: 60}}
+      raftData: present
+      answers:
+        cluster: 00000000-0000-0000-0000-00000000000a
+        raft: {role: leader, lastLogIndex: 100, term: 2, numPeers: 2}
+        members: [{name: demo-server-0}, {name: demo-server-1}, {name: demo-server-2}]
+        denied: ACL not found
+    demo-server-2:
+      process: {running: {uptimeSeconds: 60}}
+      raftData: present
+      answers:
+        cluster: 00000000-0000-0000-0000-00000000000a
+        raft: {lastLogIndex: 100, term: 2, numPeers: 2}
+        members: [{name: demo-server-0}, {name: demo-server-1}, {name: demo-server-2}]
+        denied: ACL not found
+  federation:
+    primaryAddresses: ['192.0.2.1:8302']
+    datacenters:
+      dc1: {servers: [east-server-0], error: timed out}
+      dc2: {servers: [demo-server-0, demo-server-1, demo-server-2]}
+expect:
+  wait: {federation: {request: timed out}}
+says: "a request to the primary datacenter fails: timed out"

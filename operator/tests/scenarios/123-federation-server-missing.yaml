@@ -1,0 +1,39 @@
+fact: "Every server has to be in the WAN pool, not only the leader."
+spec: {servers: 3, datacenter: dc2, externalAccess: {type: HostPort}, federation: {primaryDatacenter: dc1, secretName: exported}}
+observed:
+  bootstrap:
+    done: 00000000-0000-0000-0000-00000000000a
+  servers:
+    demo-server-0:
+      process: {running: {uptimeSeconds: 60}}
+      raftData: present
+      answers:
+        cluster: 00000000-0000-0000-0000-00000000000a
+        raft: {lastLogIndex: 100, term: 2, numPeers: 2}
+        members: [{name: demo-server-0}, {name: demo-server-1}, {name: demo-server-2}]
+        peers: [{name: demo-server-0, voter: true}, {name: demo-server-1, voter: true}, {name: demo-server-2, voter: true}]
+    demo-server-1:
+      process: {running: {uptimeSeconds: 60}}
+      raftData: present
+      answers:
+        cluster: 00000000-0000-0000-0000-00000000000a
+        raft: {role: leader, lastLogIndex: 100, term: 2, numPeers: 2}
+        members: [{name: demo-server-0}, {name: demo-server-1}, {name: demo-server-2}]
+        peers: [{name: demo-server-0, voter: true}, {name: demo-server-1, voter: true}, {name: demo-server-2, voter: true}]
+    demo-server-2:
+      process: {running: {uptimeSeconds: 60}}
+      raftData: present
+      answers:
+        cluster: 00000000-0000-0000-0000-00000000000a
+        raft: {lastLogIndex: 100, term: 2, numPeers: 2}
+        members: [{name: demo-server-0}, {name: demo-server-1}, {name: demo-server-2}]
+        peers: [{name: demo-server-0, voter: true}, {name: demo-server-1, voter: true}, {name: demo-server-2, voter: true}]
+  federation:
+    primaryAddresses: ['192.0.2.1:8302']
+    datacenters:
+      dc1: {servers: [east-server-0]}
+      dc2: {servers: [demo-server-0, demo-server-1]}
+    replication: running
+expect:
+  wait: {federation: {server: demo-server-2}}
+says: "demo-server-2 is not alive in the WAN pool"
