@@ -166,9 +166,9 @@ proptest! {
     #[test]
     fn truncated_exchange_is_an_error(exchange in exchanges(), cut in any::<prop::sample::Index>()) {
         let bytes = exchange.encode();
-        // The digest at the end is optional.
+        // The digest and the summary at the end are optional.
         let decoded = Exchange::decode(&bytes[..cut.index(bytes.len())]);
-        prop_assert!(decoded.map_or(true, |found| found.digest.is_none()));
+        prop_assert!(decoded.map_or(true, |found| found.summary.is_none() && found != exchange));
     }
 
     #[test]
