@@ -49,6 +49,12 @@ impl AclDuty {
         })
     }
 
+    /// Reads from the gossip members what all servers support.
+    pub fn follow(&self, members: &[std::sync::Arc<agent_gossip::Member>]) {
+        self.set_names_supported(super::all_servers_support(members, SUPPORTS_TOKEN_NAMES));
+        self.set_supported(super::all_servers_support(members, SUPPORTS_ACL));
+    }
+
     /// Sets whether all servers that are alive support ACL commands.
     pub fn set_supported(&self, supported: bool) {
         self.supported.store(supported, Ordering::Relaxed);

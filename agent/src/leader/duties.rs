@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::acl::{AclDuty, SUPPORTS_ACL, SUPPORTS_TOKEN_NAMES};
+use super::acl::AclDuty;
 use super::autopilot::Stability;
 use super::backoff::{Backoff, Subject};
 use super::catalog;
@@ -191,7 +191,7 @@ impl LeadershipState {
         if self.backoff.made(subject, now) {
             tracing::warn!(
                 target: "consul",
-                "the leader's changes of {name} do not last, will make them less often: something else writes it, too"
+                "the leader's changes to {name} keep being overwritten, backing off: something else also writes it"
             );
         }
     }
@@ -353,10 +353,7 @@ impl Duties {
             .lock()
             .expect("no code panics while it holds this lock")
             .update(status, &members, autopilot, self.env.clock.unix_ms());
-        self.acl
-            .set_names_supported(all_servers_support(&members, SUPPORTS_TOKEN_NAMES));
-        self.acl
-            .set_supported(all_servers_support(&members, SUPPORTS_ACL));
+        self.acl.follow(&members);
         let (none, paused) = (
             BTreeSet::new(),
             state.backoff.paused_servers(Instant::now()),

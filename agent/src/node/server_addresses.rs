@@ -59,6 +59,8 @@ impl Node {
             if let Some(server) = &self.inner.server {
                 let peers = server.consensus.status().peers;
                 addresses.store(Arc::new(address_book(&members, &peers)));
+                // A new leader needs this before its duties have run once.
+                server.acl_duty.follow(&members);
             }
             let changes = alive.update(&members);
             for address in changes.gone {
