@@ -48,6 +48,7 @@ mod reload;
 mod rtt;
 mod services;
 mod snapshot;
+mod status;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -125,6 +126,8 @@ enum Command {
     Services,
     /// Saves, restores and inspects snapshots of the cluster state
     Snapshot,
+    /// Shows whether the cluster is healthy, and how to repair it
+    Status,
     /// Creates certificates for agents
     Tls,
     /// Not supported: diagnosis of Envoy proxies
@@ -195,6 +198,12 @@ fn run(args: &[String], io: &mut Io<'_>) -> u8 {
         let result = completion::answer(line, io);
         return io.finish("agent", result);
     }
+    if let [help, words @ ..] = args
+        && help == "help"
+        && words.first().is_some_and(|word| !word.starts_with('-'))
+    {
+        return run(&[words, &["-help".to_owned()]].concat(), io);
+    }
     let (command, args) = match request(args) {
         Request::Run(command, args) => (command, args),
         Request::Usage => return io.finish("agent", Err(Failure::Help(usage()))),
@@ -211,7 +220,7 @@ fn run(args: &[String], io: &mut Io<'_>) -> u8 {
             return 127;
         }
         Request::Unknown(word) => {
-            io.fail(command::unknown("", word));
+            io.fail(command::unknown::<Command>("", word));
             return 127;
         }
     };
@@ -263,6 +272,7 @@ fn run_command(command: Command, args: &[String], io: &mut Io<'_>) -> CommandRes
         Command::Rtt => block_on(rtt::run(args, io)),
         Command::Services => block_on(services::run(args, io)),
         Command::Snapshot => block_on(snapshot::run(args, io)),
+        Command::Status => block_on(status::run(args, io)),
         Command::Tls => tls::run(args, io),
         Command::Troubleshoot => unsupported::run("troubleshoot", unsupported::TROUBLESHOOT, args),
         Command::Validate => validate::run(args, io),
@@ -301,7 +311,11 @@ fn is_help(word: &str) -> bool {
 }
 
 fn usage() -> String {
-    command::usage::<Command>("")
+    let (product, version) = (crate::PRODUCT, crate::AGENT_VERSION);
+    let commands = command::usage::<Command>("");
+    format!(
+        "{commands}\n{product} {version} is compatible with Consul, and independent of HashiCorp.\n"
+    )
 }
 
 /// Runs a command that waits for the network, on a runtime of one thread.

@@ -36,6 +36,7 @@ mod data_dir;
 mod formats;
 pub mod log;
 pub mod metrics;
+mod pod;
 mod process_group;
 pub mod sockaddr;
 pub mod tls;
@@ -43,6 +44,12 @@ mod translate;
 
 /// The HTTP client, under the path that programs know.
 pub use agent_client as client;
+
+/// Name of the product.
+pub const PRODUCT: &str = "consulcluster";
+
+/// Gossip tag with the version of the agent itself. Agents before 0.3.0 do not have it.
+const RELEASE_TAG: &str = "release";
 
 /// The version of Consul whose API, flags and output this program matches, as programs that parse it expect it.
 pub const VERSION: &str = "1.19.0";

@@ -26,6 +26,7 @@ mod ready;
 pub(crate) mod remote_exec;
 mod route;
 mod server_addresses;
+mod server_status;
 mod snapshot;
 mod start;
 mod state_check;
@@ -47,9 +48,10 @@ use uuid::Uuid;
 pub use crate::rpc::{
     Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply,
 };
+pub use alarms::Cause;
 pub use found::{Found, Version};
 pub use gauges::Gauge;
-pub use leadership::Obstacle;
+pub use leadership::{Obstacle, ObstacleKind};
 pub use local::ReloadError;
 pub use observations::ClusterObservations;
 pub use route::CacheControl;

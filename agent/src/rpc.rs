@@ -13,7 +13,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub use cluster::{ClusterHealth, Datacenter, PeerRef, PoolKeys, RaftServer, ServerHealth};
+pub use cluster::{
+    ClusterHealth, Datacenter, PeerRef, PoolKeys, RaftServer, ServerHealth, ServerStatus,
+};
 pub use error::Error;
 pub use read::{Consistency, ReadOptions, Reply};
 pub use state_check::{
@@ -138,6 +140,8 @@ pub enum Request {
         /// The step.
         request: StateRequest,
     },
+    /// What this server knows without a leader. Only for servers with the gossip tag `release`.
+    Status,
 }
 
 /// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
@@ -210,6 +214,8 @@ pub enum Answer {
     StateHash(HashAnswer),
     /// To [`StateRequest::Findings`] and [`StateRequest::Finished`].
     StateFindings(Findings),
+    /// To [`Request::Status`].
+    Status(Box<ServerStatus>),
 }
 
 /// The response to a [`Request`] on the wire.
@@ -259,7 +265,7 @@ impl Request {
             agent_env::move_to_pool().await;
         }
         Response::decode(&answer).ok_or_else(|| {
-            transport::Error::Protocol(format!("{address} sent an answer that does not decode"))
+            transport::Error::Protocol(format!("{address} sent a response that cannot be decoded"))
         })
     }
 

@@ -2,6 +2,7 @@
 
 mod completion;
 mod crd;
+mod findings;
 mod kubectl;
 mod local;
 mod plan;
@@ -14,7 +15,7 @@ use clap::{Parser, Subcommand};
 pub use completion::completions;
 pub use kubectl::arguments;
 
-/// Kubernetes operator for Consul clusters: bootstraps them and keeps them healthy
+/// The operator of consulcluster: bootstraps Consul-compatible clusters and keeps them healthy. Independent of HashiCorp.
 #[derive(Debug, Parser)]
 #[command(name = "operator", version, max_term_width = 100)]
 pub struct Cli {
@@ -71,6 +72,11 @@ pub async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Completion(args) => completion::run(&args),
     }
 }
+
+/// A status command has printed that the cluster is not ready.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster is not ready")]
+pub struct NotReady;
 
 /// An error with its causes, each one once.
 pub fn message(error: &anyhow::Error) -> String {

@@ -5,6 +5,7 @@
 
 mod api;
 mod bootstrap;
+mod diagnosis;
 mod security;
 mod situations;
 mod storage;

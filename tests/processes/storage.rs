@@ -8,4 +8,4 @@ mod s3;
 mod shortages;
 mod snapshot_storage;
 mod snapshots;
-mod state_check;
+pub(crate) mod state_check;

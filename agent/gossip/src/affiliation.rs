@@ -47,6 +47,20 @@ pub struct Summary {
     pub age: Duration,
 }
 
+/// The one of two clusters that should give way, by the name of a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outsider {
+    /// A client none of whose servers is alive.
+    Orphan(String),
+    /// The smaller cluster.
+    Stray {
+        /// A member of it.
+        node: String,
+        /// Whether that is its only server.
+        is_only_server: bool,
+    },
+}
+
 /// A member and its tags.
 pub(crate) type Tagged<'a> = (&'a Identity, &'a Tags);
 
@@ -187,26 +201,35 @@ impl Clash<'_> {
         )
     }
 
-    /// What to do. Never advises to give up the larger side.
-    pub(crate) fn remedy(&self) -> String {
+    /// The side that should give way, if that is clear. Never the larger one.
+    pub(crate) fn outsider(&self) -> Option<Outsider> {
         let pairs = [(&self.theirs, &self.ours), (&self.ours, &self.theirs)];
+        let name = |side: &Side<'_>| side.member.0.name.to_string();
         let is_orphan = |side: &Side<'_>| side.servers == 0 && !is_server(side.member.1);
         if let Some((orphan, _)) = pairs.iter().find(|(side, _)| is_orphan(side)) {
-            return format!(
-                "Start the servers of '{0}' again; or, to move it to the other cluster, run `agent leave` on '{0}' and start it again.",
-                orphan.member.0.name
-            );
+            return Some(Outsider::Orphan(name(orphan)));
         }
-        let stray = pairs.iter().find(|(a, b)| a.is_smaller_than(b));
-        let choice = stray.map_or_else(
-            || "decide which one to give up".to_owned(),
-            |(stray, _)| {
-                format!(
-                    "that of '{}' is probably the stray one",
-                    stray.member.0.name
-                )
-            },
-        );
+        let (stray, _) = pairs.iter().find(|(a, b)| a.is_smaller_than(b))?;
+        let is_server = is_server(stray.member.1);
+        Some(Outsider::Stray {
+            node: name(stray),
+            is_only_server: is_server && stray.size() == 1,
+        })
+    }
+
+    /// What to do.
+    pub(crate) fn remedy(&self) -> String {
+        let choice = match self.outsider() {
+            Some(Outsider::Orphan(node)) => {
+                return format!(
+                    "Start the servers of '{node}' again; or, to move it to the other cluster, run `agent leave` on '{node}' and start it again."
+                );
+            }
+            Some(Outsider::Stray { node, .. }) => {
+                format!("that of '{node}' is probably the stray one")
+            }
+            None => "decide which one to discard".to_owned(),
+        };
         format!(
             "If both are meant to exist, correct the join address. Otherwise {choice}: stop its servers, move their data directories aside, start them without `-bootstrap`, and join again."
         )

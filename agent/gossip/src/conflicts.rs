@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Tags;
+use super::affiliation::Outsider;
 use super::identity::Identity;
 use agent_types::alarm::{Alarm, AlarmKind};
 
@@ -19,7 +20,7 @@ const RETENTION: Duration = Duration::from_secs(65);
 const CONFLICTS_MAX: usize = 32;
 
 /// What to do about two processes with one node id.
-pub(crate) const DUPLICATE_REMEDY: &str = "One of the two runs on a copy of the other's data directory: stop the copy. To make a cluster of its own from it, run `agent clone DATA_DIR`; to make a new node, start it with an empty data directory.";
+pub(crate) const DUPLICATE_REMEDY: &str = "One of the two runs on a copy of the other's data directory: stop the copy. To make a separate cluster from it, run `agent clone DATA_DIR`; to make a new node, start it with an empty data directory.";
 
 /// End of a refusal for which the holder was asked. Earlier releases refuse by their member list, which may be outdated.
 const VERIFIED: &str = ", which is running";
@@ -35,6 +36,8 @@ pub struct Conflict {
     pub addr: SocketAddr,
     /// Its tags, as far as they are known.
     pub tags: Tags,
+    /// Of two clusters, the one that should give way.
+    pub outsider: Option<Outsider>,
 }
 
 impl Conflict {
@@ -43,7 +46,7 @@ impl Conflict {
         let alarm = Alarm {
             kind: AlarmKind::DuplicateIdentity,
             node: refused.name.to_string(),
-            what: format!("Two processes have one identity: {reason}."),
+            what: format!("Two processes have the same node ID: {reason}."),
             remedy: DUPLICATE_REMEDY.to_owned(),
         };
         Self {
@@ -51,6 +54,7 @@ impl Conflict {
             id: refused.id,
             addr: refused.addr,
             tags,
+            outsider: None,
         }
     }
 }

@@ -401,7 +401,7 @@ impl Gossip {
     /// Replaces the tags of this node and sends them to all members.
     pub async fn set_tags(&self, tags: Tags) {
         if !codec::tags_fit(&tags) {
-            tracing::error!(target: "serf", "the tags are too large and stay as they were");
+            tracing::error!(target: "serf", "the tags are too large and were not updated");
             return;
         }
         self.ask(|reply| Command::SetTags { tags, reply }).await;

@@ -27,6 +27,7 @@ use super::types::{LogId, SnapshotMeta, StoredMembership, Vote};
 use super::{PeerNode, RaftId};
 use agent_env::{Env, text_file, write_atomic};
 use agent_state::{Stamped, Store};
+use agent_types::diagnosis::Survivor;
 
 const FILE: &str = "peers.json";
 
@@ -34,8 +35,11 @@ const FILE: &str = "peers.json";
 const INFO: &str = "peers.info";
 
 const INFO_TEXT: &str = "\
-If all servers are stopped and a quorum of them is lost for good, put a file named
-peers.json into this folder on each remaining server and start them again:
+If a quorum of the servers is lost for good, run `agent operator raft recover` on a remaining
+server. It compares their logs and writes the file peers.json into this directory.
+
+To write that file by hand, stop all servers, put it here on each remaining server and
+start them again:
 
 [
   { \"id\": \"<content of node-id in the data dir>\", \"address\": \"10.1.0.1:8300\", \"non_voter\": false }
@@ -139,7 +143,18 @@ pub(super) async fn recover(
         path: path.clone(),
         reason,
     };
+    let condition = log_condition(&bytes);
     let listed = parse(bytes).map_err(malformed)?;
+    let end = log_end(&mut log).await?;
+    if let Some(wanted) = condition.filter(|wanted| *wanted != end) {
+        tracing::warn!(
+            target: "consul",
+            "ignoring {}: it was written for a log that ends at {}-{}, and this one ends at {}-{}; if the quorum is still lost, run `agent operator raft recover` again",
+            path.display(), wanted.0, wanted.1, end.0, end.1
+        );
+        move_aside(env, &path, "ignored")?;
+        return Ok(log);
+    }
     let mut replayed = Replayed::read(&mut log, snapshots)
         .await
         .map_err(Error::Storage)?;
@@ -161,6 +176,51 @@ pub(super) async fn recover(
     Ok(log)
 }
 
+/// Writes a `peers.json` that makes a server the only voter at its next start, unless its log has changed by then. The
+/// server may be running: if the quorum returns, it calls [`withdraw_peers`].
+///
+/// # Errors
+/// The file cannot be written.
+pub fn write_peers(env: &Env, directory: &Path, survivor: &Survivor) -> io::Result<PathBuf> {
+    let peers = serde_json::json!([{
+        "id": survivor.id,
+        "address": survivor.address,
+        "non_voter": false,
+        "last_log_term": survivor.last_term,
+        "last_log_index": survivor.last_index,
+    }]);
+    let path = directory.join(FILE);
+    write_atomic(&*env.disk, &path, format!("{peers:#}\n").as_bytes())?;
+    Ok(path)
+}
+
+/// Renames a file of [`write_peers`], so that it has no effect. Returns whether there was one.
+///
+/// # Errors
+/// It cannot be renamed.
+pub fn withdraw_peers(env: &Env, directory: &Path) -> Result<bool, Error> {
+    let path = directory.join(FILE);
+    let is_conditional = |bytes: Vec<u8>| log_condition(&bytes).is_some();
+    if !(env.disk.exists(&path) && env.disk.read(&path).is_ok_and(is_conditional)) {
+        return Ok(false);
+    }
+    move_aside(env, &path, "ignored").map(|()| true)
+}
+
+/// Term and index of the last log entry for which [`write_peers`] has written the file.
+fn log_condition(bytes: &[u8]) -> Option<(u64, u64)> {
+    let peers: Value = serde_json::from_slice(bytes).ok()?;
+    let number = |name: &str| peers[0][name].as_u64();
+    number("last_log_term").zip(number("last_log_index"))
+}
+
+/// Term and index of the last log entry.
+async fn log_end(log: &mut LogStore) -> Result<(u64, u64), Error> {
+    let state = log.get_log_state().await.map_err(Error::Storage)?;
+    let last = state.last_log_id;
+    Ok(last.map_or((0, 0), |id| (id.leader_id.term, id.index)))
+}
+
 impl QuorumRecovery {
     fn is_for(&self, identity: &Identity) -> bool {
         identity.raft_id() == self.raft_id && identity.cluster() == Some(self.cluster)
@@ -174,12 +234,7 @@ async fn recover_only_voter(
     snapshots: &SnapshotStore,
     epochs: &EpochStore,
 ) -> Result<(), Error> {
-    let end = log
-        .get_log_state()
-        .await
-        .map_err(Error::Storage)?
-        .last_log_id;
-    let found = end.map_or((0, 0), |id| (id.leader_id.term, id.index));
+    let found = log_end(log).await?;
     if found != (request.last_log_term, request.last_log_index) {
         tracing::info!(
             target: "consul",
@@ -267,7 +322,7 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<PeerEntry>, String> {
             }
         )
     }) {
-        return Err("it lists no server that votes".to_owned());
+        return Err("it lists no voter".to_owned());
     }
     Ok(listed)
 }
@@ -327,7 +382,7 @@ fn membership(
         };
         let Some((&raft_id, node)) = found else {
             return Err(format!(
-                "{server:?} is not a server that this one has ever had in its configuration"
+                "{server:?} has never been in this server's Raft configuration"
             ));
         };
         if votes {
@@ -465,9 +520,9 @@ mod tests {
             ("{}", "expected a list"),
             ("[{\"id\": 3}]", "server 1: "),
             ("[\"127.0.0.1:8300\", {}]", "server 2: missing field"),
-            ("[]", "no server that votes"),
+            ("[]", "no voter"),
             ("[\"127.0.0.2:8300\"]", "does not list this server"),
-            ("[\"127.0.0.8:8300\"]", "ever had in its configuration"),
+            ("[\"127.0.0.8:8300\"]", "has never been in this server"),
         ] {
             let error = parse(text.into())
                 .and_then(|listed| membership(&listed, &known(), 100))

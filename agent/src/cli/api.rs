@@ -26,7 +26,7 @@ pub(crate) struct ApiFlags {
     /// PEM file with the CA certificates that verify the agent's certificate [environment: CONSUL_CACERT]
     #[arg(long)]
     pub(super) ca_file: Option<String>,
-    /// Folder of PEM files with CA certificates [environment: CONSUL_CAPATH]
+    /// Directory of PEM files with CA certificates [environment: CONSUL_CAPATH]
     #[arg(long)]
     pub(super) ca_path: Option<String>,
     /// PEM file with the client certificate for TLS [environment: CONSUL_CLIENT_CERT]
@@ -129,6 +129,22 @@ impl ApiFlags {
             Some(token) => client.with_token(&token).map_err(Failure::because("token")),
             None => Ok(client),
         }
+    }
+
+    /// The flags that were given, for other commands to reach the same agent. Never the secret of `-token`.
+    pub(super) fn given(&self) -> Vec<String> {
+        let flags = [
+            ("http-addr", &self.http_addr),
+            ("token-file", &self.token_file),
+            ("ca-file", &self.ca_file),
+            ("ca-path", &self.ca_path),
+            ("client-cert", &self.client_cert),
+            ("client-key", &self.client_key),
+            ("tls-server-name", &self.tls_server_name),
+        ];
+        let given = flags.into_iter();
+        let given = given.filter_map(|(name, value)| Some(format!("-{name}={}", value.as_ref()?)));
+        given.collect()
     }
 
     /// The token of the first source that has one: flags before the environment, and a file before a value.

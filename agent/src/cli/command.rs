@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use clap::builder::PossibleValue;
 
 use super::{Failure, is_help};
+use agent_types::suggest;
 
 /// Splits the arguments of a group into the sub-command and that command's arguments. `path` is the group as it is typed
 /// after the program's name: `acl token`.
@@ -18,10 +19,10 @@ pub(super) fn parse<'a, C: ValueEnum>(
 ) -> Result<(C, &'a [String]), Failure> {
     match args.split_first() {
         None => Err(Failure::Message(usage::<C>(path).trim_end().to_owned())),
-        Some((word, _)) if is_help(word) => Err(Failure::Help(usage::<C>(path))),
+        Some((word, _)) if is_help(word) || word == "help" => Err(Failure::Help(usage::<C>(path))),
         Some((word, rest)) => match C::from_str(word, false) {
             Ok(command) => Ok((command, rest)),
-            Err(_) => Err(Failure::Message(unknown(path, word))),
+            Err(_) => Err(Failure::Message(unknown::<C>(path, word))),
         },
     }
 }
@@ -33,16 +34,25 @@ pub(super) fn name(command: &impl ValueEnum) -> String {
 }
 
 /// The message about a command that does not exist.
-pub(super) fn unknown(path: &str, word: &str) -> String {
+pub(super) fn unknown<C: ValueEnum>(path: &str, word: &str) -> String {
     let program = program(path);
-    format!("There is no command {word:?}. Run '{program} -help' for all commands.")
+    let commands = listed::<C>();
+    let meant = suggest::closest(word, commands.iter().map(PossibleValue::get_name));
+    let meant = meant.map(|name| format!(" Did you mean '{program} {name}'?"));
+    let meant = meant.unwrap_or_default();
+    format!("There is no command {word:?}.{meant} Run '{program} -help' for all commands.")
+}
+
+/// The commands that are not hidden.
+fn listed<C: ValueEnum>() -> Vec<PossibleValue> {
+    let commands = C::value_variants().iter().filter_map(C::to_possible_value);
+    commands.filter(|value| !value.is_hide_set()).collect()
 }
 
 /// The usage of a group: its commands, each with one line of help.
 pub(super) fn usage<C: ValueEnum>(path: &str) -> String {
     let program = program(path);
-    let commands = C::value_variants().iter().filter_map(C::to_possible_value);
-    let commands: Vec<PossibleValue> = commands.filter(|value| !value.is_hide_set()).collect();
+    let commands = listed::<C>();
     let names = commands.iter().map(|value| value.get_name().len());
     let width = names.max().unwrap_or(0);
     let mut text = format!("Usage: {program} COMMAND [FLAGS] [ARGUMENTS]\n\nCommands:\n");
@@ -107,5 +117,7 @@ mod tests {
     fn an_unknown_command_is_named() {
         let wanted = "There is no command \"zz\". Run 'agent a b -help' for all commands.";
         assert!(matches!(read("zz -help"), Err(Failure::Message(text)) if text == wanted));
+        let wanted = "There is no command \"listpeer\". Did you mean 'agent a b list-peers'? Run 'agent a b -help' for all commands.";
+        assert!(matches!(read("listpeer"), Err(Failure::Message(text)) if text == wanted));
     }
 }

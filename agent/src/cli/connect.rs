@@ -19,6 +19,8 @@ enum Command {
 enum CaCommand {
     /// Prints the CA configuration
     GetConfig,
+    /// Replaces the root certificate and its private key
+    Rotate,
     /// Changes the CA configuration
     SetConfig,
 }
@@ -31,6 +33,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let (command, args) = command::parse("connect ca", args)?;
     match command {
         CaCommand::GetConfig => get_config(args, io).await,
+        CaCommand::Rotate => rotate(args, io).await,
         CaCommand::SetConfig => set_config(args, io).await,
     }
 }
@@ -111,5 +114,48 @@ async fn set_config(args: &[String], io: &mut Io<'_>) -> CommandResult {
         .map_err(Failure::because(prefix))?;
     Response::success(response).map_err(Failure::because(prefix))?;
     writeln!(io.out, "Configuration updated!")?;
+    Ok(0)
+}
+
+/// Gives the CA a new private key, and so a new self-signed root certificate. The old root cross-signs it, and stays
+/// trusted until the certificates that it signed have expired. Other settings are kept.
+#[derive(Parser)]
+struct RotateFlags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Also replace a root certificate that was supplied as RootCert
+    #[arg(long)]
+    force: Option<bool>,
+}
+
+async fn rotate(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: RotateFlags = flags::parse("connect ca rotate", args)?;
+    let client = flags.api.client(io)?;
+    let current = client.get_json::<Value>(PATH).await;
+    let current = current.map_err(Failure::because("Error querying CA configuration"))?;
+    let mut settings = current["Config"].as_object().cloned().unwrap_or_default();
+    let supplied = settings.remove("RootCert").filter(|root| root != "");
+    if supplied.is_some() && !flags::on(flags.force) {
+        return Err(Failure::Message(
+            "The root certificate was supplied as RootCert. Set a new RootCert and PrivateKey with 'agent connect ca set-config', or add -force for a self-signed root.".to_owned(),
+        ));
+    }
+    let algorithm = match settings.get("PrivateKeyBits").and_then(Value::as_u64) {
+        Some(384) => &rcgen::PKCS_ECDSA_P384_SHA384,
+        _ => &rcgen::PKCS_ECDSA_P256_SHA256,
+    };
+    let key = rcgen::KeyPair::generate_for(algorithm);
+    let key = key.map_err(Failure::because("Error generating a key"))?;
+    settings.insert("PrivateKey".to_owned(), key.serialize_pem().into());
+    let body = serde_json::json!({"Provider": current["Provider"], "Config": settings});
+    let path = format!("{PATH}?cas={}", current["ModifyIndex"]);
+    let response = client.put(&path, body.to_string()).await;
+    let response = response.and_then(Response::success);
+    let response = response.map_err(Failure::because("Error setting CA configuration"))?;
+    if response.body.trim_ascii() == b"false" {
+        let text = "The CA configuration was changed at the same time: run the command again";
+        return Err(Failure::Message(text.to_owned()));
+    }
+    writeln!(io.out, "The service mesh has a new root certificate.")?;
     Ok(0)
 }

@@ -12,7 +12,7 @@ use clap::{Arg, ArgAction, Command, Parser};
 
 use super::Failure;
 use crate::config::keys::FlagKind;
-use agent_types::go_bool;
+use agent_types::{go_bool, suggest};
 
 /// A command line in the form that clap reads.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -76,6 +76,13 @@ pub(crate) fn parse_normal<T: Parser>(normal: &Normal) -> Result<T, Failure> {
 pub(crate) fn explain<T: Parser>(command: &str, error: &FlagError) -> Failure {
     match error {
         FlagError::Help => Failure::Help(help(T::command(), command)),
+        FlagError::Unknown(flag) => {
+            let parser = T::command();
+            let shown = parser.get_arguments().filter(|arg| !arg.is_hide_set());
+            let meant = suggest::closest(flag, shown.filter_map(Arg::get_long));
+            let meant = meant.map(|name| format!("\nDid you mean -{name}?"));
+            Failure::Usage(error.message() + &meant.unwrap_or_default())
+        }
         other => Failure::Usage(other.message()),
     }
 }

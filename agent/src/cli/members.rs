@@ -11,6 +11,9 @@ use agent_client::{Address, AgentMember, query};
 /// Exit code when no member matches.
 const NOTHING_MATCHED: u8 = 2;
 
+const NO_MEMBERS: &str = "No member is visible without the permission node:read. Give a token with -token-file or CONSUL_HTTP_TOKEN.";
+const NO_WAN_MEMBERS: &str = "No member is visible. Ask a server whose WAN port is enabled; with ACLs, use a token with the permission node:read.";
+
 /// Lists the members of the cluster, as the agent sees them. The exit code is 2 if no member matches.
 #[derive(Parser)]
 struct Flags {
@@ -54,6 +57,13 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let mut members: Vec<AgentMember> = members
         .await
         .map_err(Failure::because("Error retrieving members"))?;
+    // Every agent is a member of its own LAN pool.
+    if members.is_empty() && filter.is_none() {
+        io.warn(match flags::on(flags.wan) {
+            true => NO_WAN_MEMBERS,
+            false => NO_MEMBERS,
+        });
+    }
     members.retain(|member| status.is_match(&member.status.to_string()));
     if members.is_empty() {
         return Ok(NOTHING_MATCHED);
@@ -91,6 +101,7 @@ fn brief(members: &[AgentMember]) -> Vec<Vec<String>> {
         "DC",
         "Partition",
         "Segment",
+        "Release",
     ];
     let mut rows = vec![row(header)];
     for member in members {
@@ -120,6 +131,10 @@ fn brief(members: &[AgentMember]) -> Vec<Vec<String>> {
             tag("dc"),
             partition,
             segment,
+            member
+                .tags
+                .get(crate::RELEASE_TAG)
+                .map_or("-", String::as_str),
         ]));
     }
     rows

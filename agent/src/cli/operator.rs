@@ -6,7 +6,10 @@ use super::{CommandResult, Failure, Io, command};
 
 mod autopilot;
 mod list_peers;
+mod recover;
 mod remove_peer;
+mod server_directory;
+mod set_aside;
 mod transfer_leader;
 mod usage;
 mod verify;
@@ -34,8 +37,12 @@ enum Command {
 enum RaftCommand {
     /// Lists the Raft peers
     ListPeers,
+    /// Recovers from a lost quorum: compares the logs of the remaining servers and writes peers.json
+    Recover,
     /// Removes a Raft peer
     RemovePeer,
+    /// Stops the local server and moves its Raft data aside, so that it can join as a new server
+    SetAside,
     /// Transfers Raft leadership to another server
     TransferLeader,
     /// Compares the state of all servers
@@ -80,6 +87,8 @@ async fn run_raft(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let (command, args) = command::parse("operator raft", args)?;
     match command {
         RaftCommand::ListPeers => list_peers::run(args, io).await,
+        RaftCommand::Recover => recover::run(args, io).await,
+        RaftCommand::SetAside => set_aside::run(args, io).await,
         RaftCommand::RemovePeer => remove_peer::run(args, io).await,
         RaftCommand::TransferLeader => transfer_leader::run(args, io).await,
         RaftCommand::Verify => verify::run(args, io).await,

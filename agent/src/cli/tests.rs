@@ -102,10 +102,10 @@ fn members_are_listed_servers_first_then_by_name() {
     let (out, sent) = good("members", &[(200, MEMBERS)]);
     assert_eq!(
         out,
-        "Node  Address         Status  Type    Build   Protocol  DC   Partition  Segment\n\
-         a     [::1]:8301      alive   server  1.19.0  2         dc1  default    <all>\n\
-         z     127.0.0.3:8301  failed  server  1.19.0  2         dc1  default    <all>\n\
-         c1    127.0.0.9:8301  alive   client  1.19.0  2         dc1  default    <default>\n"
+        "Node  Address         Status  Type    Build   Protocol  DC   Partition  Segment    Release\n\
+         a     [::1]:8301      alive   server  1.19.0  2         dc1  default    <all>      -\n\
+         z     127.0.0.3:8301  failed  server  1.19.0  2         dc1  default    <all>      -\n\
+         c1    127.0.0.9:8301  alive   client  1.19.0  2         dc1  default    <default>  -\n"
     );
     assert_eq!(sent, ["GET /v1/agent/members"]);
     let (out, _) = good("members -detailed -status=failed|left", &[(200, MEMBERS)]);
@@ -460,7 +460,7 @@ fn completion_scripts_ask_this_program() {
 #[test]
 fn version_is_what_programs_look_for() {
     let (out, _) = good("version", &[]);
-    assert!(out.starts_with("Consul v1.19.0\nAgent "), "{out}");
+    assert!(out.starts_with("Consul v1.19.0\nconsulcluster "), "{out}");
     assert!(
         out.contains("\nProtocol 2 spoken by default, understands 2 to 3 ("),
         "{out}"
@@ -501,7 +501,9 @@ fn validate_names_file_line_and_column() {
     std::fs::write(&path, "data_dir = \"/d\"\nservr = true\n").expect("written");
     assert_eq!(
         bad(&format!("validate {}", dir.path().display()), &[]),
-        format!("Config validation failed: {shown}:2:1: invalid config key servr\n")
+        format!(
+            "Config validation failed: {shown}:2:1: invalid config key servr; did you mean server?\n"
+        )
     );
     assert!(
         bad("validate", &[]).starts_with("Must specify at least one config file or directory\n")

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{CommandResult, Failure, Io, flags};
 pub use crate::{AGENT_VERSION, BUILD_DATE};
-use crate::{REVISION, VERSION, formats};
+use crate::{PRODUCT, REVISION, VERSION, formats};
 
 /// Lowest, default and highest version of Consul's gossip protocol that is supported.
 pub const PROTOCOLS: (u8, u8, u8) = (2, 2, 3);
@@ -27,7 +27,7 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             writeln!(io.out, "Consul v{VERSION}")?;
             writeln!(
                 io.out,
-                "Agent {AGENT_VERSION} (compatible with Consul's API 1.19)"
+                "{PRODUCT} {AGENT_VERSION} (compatible with Consul's API 1.19; independent of HashiCorp)"
             )?;
             if !REVISION.is_empty() {
                 writeln!(io.out, "Revision {REVISION}")?;
@@ -58,7 +58,8 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// The version as JSON. `Formats` is not in Consul: it has the versions of the formats that this program understands.
+/// The version as JSON. Not in Consul: `Release`, the version of this binary, and `Formats`, those of the formats that it
+/// understands.
 pub(super) fn document() -> Value {
     let (min, default, max) = PROTOCOLS;
     json!({
@@ -67,6 +68,7 @@ pub(super) fn document() -> Value {
         "Prerelease": "",
         "BuildDate": BUILD_DATE,
         "RPC": {"Default": default, "Min": min, "Max": max},
+        "Release": AGENT_VERSION,
         "Formats": formats::understood(),
     })
 }

@@ -153,8 +153,13 @@ pub(super) fn parse(
     let config_entries = entries::extract(&mut root).map_err(error)?;
     let mut layer = Layer::deserialize(&root).map_err(|first| {
         let mut others = keys::unknown(&root, "");
-        others.retain(|(at, _)| Some(*at) != first.at);
-        with_unknown_keys(error(first), &others)
+        let own = others.iter().position(|(at, _)| Some(*at) == first.at);
+        // The table knows all blocks of the agent, and the parser also those of services, checks and watches.
+        let meant = match own {
+            Some(index) => keys::suggestion(&others.remove(index).1),
+            None => first.suggestion(),
+        };
+        with_unknown_keys(error(first), meant, &others)
     })?;
     layer.config_entries = config_entries;
     places::mark_definitions(&mut layer, &file.name, &root);
@@ -162,13 +167,17 @@ pub(super) fn parse(
     Ok((layer, found))
 }
 
-/// Adds further unknown keys to the error about a file, so that all can be corrected at once.
-fn with_unknown_keys(mut error: Error, keys: &[(Position, String)]) -> Error {
+/// Adds the key that was meant, and further unknown keys, to the error about a file, so that all can be corrected at once.
+fn with_unknown_keys(mut error: Error, meant: Option<&str>, keys: &[(Position, String)]) -> Error {
     /// Most keys that are named: a file of another program has only unknown ones.
     const NAMED_MAX: usize = 20;
     if let Error::File { file, message, .. } = &mut error {
-        let lines = keys.iter().take(NAMED_MAX);
-        message.extend(lines.map(|(at, key)| format!("\n{file}:{at}: invalid config key {key}")));
+        let question = |meant: Option<&str>| meant.map(|key| format!("; did you mean {key}?"));
+        message.extend(question(meant));
+        for (at, key) in keys.iter().take(NAMED_MAX) {
+            message.push_str(&format!("\n{file}:{at}: invalid config key {key}"));
+            message.extend(question(keys::suggestion(key)));
+        }
     }
     error
 }

@@ -4,8 +4,11 @@
 //! A key without effect is refused if starting without it would be less safe than requested. Otherwise the log warns
 //! about it. None is ignored silently, except those that Consul ignores, too.
 
+use std::collections::BTreeSet;
+
 use super::entries::items;
 use agent_types::document::{Entry, Node, Position, TreeError, Value};
+use agent_types::suggest;
 
 mod flags;
 mod reference;
@@ -67,7 +70,7 @@ pub(crate) fn apply(root: &mut Node) -> Result<Vec<Finding>, TreeError> {
         let mut earlier = renamed[..index].iter();
         if let Some((_, _, first)) = earlier.find(|(other, ..)| other == name) {
             let (key, line) = (&entry.key, first.at.line);
-            let message = format!("{key} is set twice, first in line {line}");
+            let message = format!("{key} is set twice, first on line {line}");
             return Err(TreeError::new(entry.at, message));
         }
     }
@@ -235,6 +238,25 @@ pub(crate) fn unknown(node: &Node, prefix: &str) -> Vec<(Position, String)> {
             .flat_map(|node| unknown(node, prefix))
             .collect(),
         _ => Vec::new(),
+    }
+}
+
+/// The key or block that an unknown key path probably stands for: a similar one, or the same name in another block.
+pub(crate) fn suggestion(path: &str) -> Option<&'static str> {
+    let keys = KEYS
+        .iter()
+        .filter(|(_, effect)| !matches!(effect, Renamed(_) | Removed(_)));
+    let keys = keys.map(|(key, _)| *key);
+    let blocks = keys.clone().filter_map(|key| Some(key.rsplit_once('.')?.0));
+    let names: BTreeSet<&str> = keys.chain(blocks).collect();
+    let (block, name) = path.rsplit_once('.').unwrap_or(("", path));
+    let split = |key: &'static str| key.rsplit_once('.').unwrap_or(("", key));
+    let siblings = names.iter().map(|key| split(key));
+    let siblings = siblings.filter_map(|(own, name)| (own == block).then_some(name));
+    let mut all = names.iter().copied();
+    match suggest::closest(name, siblings) {
+        Some(similar) => all.find(|key| split(key) == (block, similar)),
+        None => all.find(|key| split(key).1 == name || key.replace('.', "_") == path),
     }
 }
 

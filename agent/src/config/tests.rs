@@ -256,12 +256,12 @@ fn syntax_errors_are_reported_with_line_and_column() {
         (
             "a.json",
             "{\"servr\": true}",
-            "a.json:1:2: invalid config key servr",
+            "a.json:1:2: invalid config key servr; did you mean server?",
         ),
         (
             "a.hcl",
             "ports {\n  htp = 1\n}",
-            "a.hcl:2:3: invalid config key ports.htp",
+            "a.hcl:2:3: invalid config key ports.htp; did you mean ports.http?",
         ),
         (
             "a.json",
@@ -311,12 +311,12 @@ fn syntax_errors_are_reported_with_line_and_column() {
         (
             "a.hcl",
             "server = true\nServer = false",
-            "a.hcl:2:1: Server is set twice, first in line 1",
+            "a.hcl:2:1: Server is set twice, first on line 1",
         ),
         (
             "a.hcl",
             "acl_token = \"a\"\nACL_token = \"b\"",
-            "a.hcl:2:1: ACL_token is set twice, first in line 1",
+            "a.hcl:2:1: ACL_token is set twice, first on line 1",
         ),
     ] {
         assert_eq!(error(load_text(name, text)), wanted, "{text}");
@@ -652,7 +652,7 @@ fn all_unknown_keys_of_a_file_are_named() {
         "a.hcl",
         "servr = true\nports { htp = 1 }\nnode_meta { a = \"b\" }",
     );
-    let wanted = "a.hcl:1:1: invalid config key servr\na.hcl:2:9: invalid config key ports.htp";
+    let wanted = "a.hcl:1:1: invalid config key servr; did you mean server?\na.hcl:2:9: invalid config key ports.htp; did you mean ports.http?";
     assert_eq!(error.map(drop).unwrap_err().to_string(), wanted);
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use crate::config::{Bootstrap, Config, TlsInterface};
 use crate::{AGENT_VERSION, BUILD_DATE};
-use crate::{REVISION, VERSION};
+use crate::{PRODUCT, REVISION, VERSION};
 
 /// Whether gossip is encrypted: a key is configured, or stored in the keyring file.
 fn is_encrypted(config: &Config) -> bool {
@@ -27,8 +27,8 @@ pub(super) fn print(config: &Config, node_id: Option<&str>) -> String {
     );
     let http: Vec<_> = config.http.iter().map(ToString::to_string).collect();
     let lines = [
+        ("Release", format!("'{PRODUCT} {AGENT_VERSION}'")),
         ("Version", format!("'{VERSION}'")),
-        ("Agent", format!("'{AGENT_VERSION}'")),
         ("Revision", format!("'{REVISION}'")),
         ("Build Date", format!("'{BUILD_DATE}'")),
         (

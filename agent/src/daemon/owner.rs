@@ -10,30 +10,12 @@ use std::path::{Path, PathBuf};
 use super::{Error, failed};
 use crate::config::Config;
 use crate::data_dir::{self, OWNER, Role};
+pub(super) use crate::pod::of_pod;
 use agent_env::{Env, write_atomic};
 
 /// File in a configuration directory that confirms a move: the former owner, a space, and the new one. It is no
 /// configuration key, because agents of 0.2.0 would refuse that, and may be moved as they are.
 const MOVED: &str = "moved";
-
-/// `NAMESPACE/NAME` of the ConsulCluster whose server pod this is. `None` anywhere else.
-pub(super) fn of_pod(variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
-    let (pod, number) = (variable("POD_NAME")?, variable("POD_NUMBER")?);
-    let name = pod.strip_suffix(&format!("-server-{number}"))?;
-    let namespace = variable("POD_NAMESPACE").or_else(|| {
-        let hosts = fs::read_to_string("/etc/hosts").ok()?;
-        namespace(&hosts, &format!("{pod}.{name}-server."))
-    })?;
-    Some(format!("{namespace}/{name}"))
-}
-
-/// The kubelet lists the pod of a StatefulSet in its hosts file as `POD.SERVICE.NAMESPACE.svc.DOMAIN`.
-fn namespace(hosts: &str, pod_and_service: &str) -> Option<String> {
-    hosts.split_whitespace().find_map(|host| {
-        let (namespace, _domain) = host.strip_prefix(pod_and_service)?.split_once(".svc")?;
-        Some(namespace.to_owned())
-    })
-}
 
 /// Follows the block `raft_clone`, unless the data already belongs to the cluster that it names.
 pub(super) async fn clone_if_ordered(
@@ -53,7 +35,7 @@ pub(super) async fn clone_if_ordered(
     };
     let cloned = replace_identity(env, directory, role).await;
     cloned.map_err(failed("clone", directory))?;
-    tracing::warn!(target: "agent", "this server now belongs to the clone {}, as raft_clone asks for", order.cluster_id);
+    tracing::warn!(target: "agent", "this server now belongs to the clone {}, as raft_clone requests", order.cluster_id);
     Ok(())
 }
 
@@ -105,15 +87,6 @@ async fn replace_identity(env: &Env, directory: &Path, role: Role) -> io::Result
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_namespace_is_in_the_hosts_file_of_the_pod() {
-        let hosts = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n\
-                     10.1.0.7\tc-server-1.c-server.drill.svc.example.org\tc-server-1\n";
-        let found = namespace(hosts, "c-server-1.c-server.");
-        assert_eq!(found.as_deref(), Some("drill"));
-        assert_eq!(namespace(hosts, "d-server-1.d-server."), None);
-    }
 
     #[tokio::test]
     async fn data_of_another_owner_needs_the_confirmation_of_this_very_move() {

@@ -128,7 +128,7 @@ impl Authorizer {
             matches!(step, AclCommand::Bootstrap { .. }) && acl.bootstrapped() == 0;
         if self.replication == AclReplication::Tokens && is_of_primary(step, local) {
             Some(format!(
-                "policies, roles, and tokens that are not local are copied from the primary datacenter {primary:?}: change them there"
+                "policies, roles, and tokens that are not local are replicated from the primary datacenter {primary:?}: change them there"
             ))
         } else if self.is_secondary() && is_first_bootstrap {
             Some(format!(
@@ -588,7 +588,7 @@ impl Server {
         };
         let need = |resource, name: &str, access| Ok(holder.need(resource, name, access)?);
         match request {
-            Request::RaftConfiguration(_) | Request::Health => {
+            Request::RaftConfiguration(_) | Request::Health | Request::Status => {
                 need(Resource::Operator, "", Access::Read)
             }
             Request::RemovePeer(_)

@@ -1,6 +1,7 @@
 //! The alarms of this agent: copies, other clusters, and servers with another history or state.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -10,9 +11,12 @@ use super::formation::peer_of;
 use super::{Node, Server};
 use crate::config::Bootstrap;
 use agent_gossip::Conflict;
-use agent_gossip::affiliation::CLUSTER;
+use agent_gossip::affiliation::{CLUSTER, Outsider};
 use agent_raft::{Divergence, RaftId};
 use agent_types::alarm::{Alarm, AlarmKind};
+
+/// End of the node name in an alarm about the copy of a server.
+const COPY: &str = " (copy)";
 
 /// Time between two searches for new alarms.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +24,47 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the log repeats an alarm.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
+/// What the remedy for an alarm has to change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Cause {
+    /// The Raft data of this server differs from that of the cluster.
+    DataOf(String),
+    /// A join with the agent at this gossip address was refused.
+    Join(SocketAddr, Option<Outsider>),
+    /// Only a person can tell.
+    Unknown,
+}
+
 impl Node {
+    /// The current alarms with their causes.
+    pub(super) fn alarms_with_causes(&self) -> Vec<(Alarm, Cause)> {
+        let conflicts = self.inner.gossip.conflicts();
+        let cause = |alarm: &Alarm| match (alarm.kind, &self.inner.server) {
+            (AlarmKind::ForeignCluster, _) => {
+                let found = conflicts.iter().find(|found| found.alarm == *alarm)?;
+                Some(Cause::Join(found.addr, found.outsider.clone()))
+            }
+            (AlarmKind::StateMismatch, Some(server)) => {
+                let differs = server.state_check.differs(&alarm.node);
+                differs.then(|| Cause::DataOf(alarm.node.clone()))
+            }
+            (AlarmKind::DivergedHistory, Some(server)) if !alarm.node.ends_with(COPY) => {
+                Some(Cause::DataOf(match server.consensus.has_active_leader() {
+                    true => alarm.node.clone(),
+                    false => self.config().node_name.clone(),
+                }))
+            }
+            _ => None,
+        };
+        let alarms = self.alarms().into_iter();
+        alarms
+            .map(|alarm| {
+                let cause = cause(&alarm).unwrap_or(Cause::Unknown);
+                (alarm, cause)
+            })
+            .collect()
+    }
+
     /// The current alarms, the most severe first, and one of a kind for each node.
     pub fn alarms(&self) -> Vec<Alarm> {
         let conflicts = self.conflicts().into_iter();
@@ -102,7 +146,7 @@ impl Node {
             .map_or_else(|| id.to_string(), |peer| peer.name);
         let (node, who) = match is_copy {
             true => (
-                format!("{name} (copy)"),
+                format!("{name}{COPY}"),
                 format!("A second process with the identity of server {name}"),
             ),
             false => (name.clone(), format!("Server {name}")),
@@ -115,10 +159,10 @@ impl Node {
             kind: AlarmKind::DivergedHistory,
             node,
             what: format!(
-                "{who} has another history than {}, which {leader}: {fork}. They exchange no entries, and each may have writes that the other lacks.",
+                "{who} has a Raft history that diverges from that of {}, which {leader}: {fork}. They exchange no entries, and each may have writes that the other lacks.",
                 self.config().node_name
             ),
-            remedy: "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, move its `raft/` directory aside and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
+            remedy: "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
         }
     }
 

@@ -34,6 +34,19 @@ pub struct Obstacle {
     pub what: String,
     /// What to do.
     pub remedy: &'static str,
+    /// Which kind it is.
+    pub kind: ObstacleKind,
+}
+
+/// What an obstacle means for a recovery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ObstacleKind {
+    /// The other servers may well have a leader, so this one must not be recovered.
+    Local,
+    /// This server lacks committed entries. Without a server that has them, even a quorum elects nobody.
+    Behind,
+    /// Voters are not alive.
+    MissingVoters,
 }
 
 /// What a server without a leader waits for; `None` if every voter runs, and an election should succeed.
@@ -60,31 +73,39 @@ fn obstacle(
                 names.join(", ")
             ),
             remedy: "Open its server port (8300 by default) in the firewall, and check the address that it advertises.",
+            kind: ObstacleKind::Local,
         });
     }
     let missing: Vec<String> = status.voters.difference(&alive).map(describe).collect();
     let missing = (!missing.is_empty())
         .then(|| format!("Voters that are not alive: {}.", missing.join(", ")));
+    let kind = match ineligible {
+        Some(Ineligible::Superseded(_)) => ObstacleKind::Local,
+        Some(Ineligible::Behind(_)) => ObstacleKind::Behind,
+        None => ObstacleKind::MissingVoters,
+    };
     let (cause, remedy) = match ineligible {
         Some(Ineligible::Superseded(by)) => (
             Some(format!(
-                "This server starts no election, because {} was recovered without it.",
+                "This server does not start an election, because {} was recovered without it.",
                 describe(&by)
             )),
-            "Join it to the recovered cluster; if that refuses it, stop it and move its `raft/` directory aside. If it was meant to take part in the recovery, give it the same `raft/peers.json`.",
+            "Join it to the recovered cluster; if that refuses it, run `agent operator raft set-aside` on it. If it was meant to take part in the recovery, give it the same `raft/peers.json`.",
         ),
         Some(why @ Ineligible::Behind(_)) => (
-            Some(format!("This server starts no election, because {why}.")),
-            "Start a server that has these entries; if all of them are lost for good, recover with `raft/peers.json`.",
+            Some(format!(
+                "This server does not start an election, because {why}."
+            )),
+            "Start a server that has these entries; if all of them are permanently lost, run `agent operator raft recover`, which writes `raft/peers.json`.",
         ),
         None => (
             None,
-            "Start them, and join them if they have left; if they are lost for good, recover with `raft/peers.json`.",
+            "Start them, and join them if they have left; if they are permanently lost, run `agent operator raft recover`, which writes `raft/peers.json`.",
         ),
     };
     let what: Vec<String> = cause.into_iter().chain(missing).collect();
     let what = what.join(" ");
-    (!what.is_empty()).then_some(Obstacle { what, remedy })
+    (!what.is_empty()).then_some(Obstacle { what, remedy, kind })
 }
 
 /// The voter to which a leader hands over because most others cannot connect to it.
@@ -118,18 +139,38 @@ impl Node {
             return;
         };
         let mut log_at = Instant::now() + LEADERLESS_TIME_MIN;
+        let mut had_leader = true;
         loop {
             sleep(CHECK_INTERVAL).await;
+            let has_leader = server.consensus.has_active_leader();
+            if has_leader && !had_leader {
+                self.withdraw_recovery();
+            }
+            had_leader = has_leader;
             let now = Instant::now();
             match self.leadership_obstacle() {
                 None => log_at = now + LEADERLESS_TIME_MIN,
-                Some(Obstacle { what, remedy }) if now >= log_at => {
+                Some(Obstacle { what, remedy, .. }) if now >= log_at => {
                     tracing::warn!(target: "consul", "No cluster leader. {what} {remedy}");
                     log_at = now + REPEAT_INTERVAL;
                 }
                 Some(_) => {}
             }
             self.hand_over_if_unreachable(server).await;
+        }
+    }
+
+    /// Voids a recovery that waits for the next start, which would then make a second cluster.
+    fn withdraw_recovery(&self) {
+        match agent_raft::recovery::withdraw_peers(self.env(), &self.config().data_dir.join("raft"))
+        {
+            Ok(false) => {}
+            Ok(true) => {
+                tracing::warn!(target: "consul", "the quorum is back: raft/peers.json was renamed, and has no effect")
+            }
+            Err(error) => {
+                tracing::error!(target: "consul", "the quorum is back: delete raft/peers.json before the next start: {error}")
+            }
         }
     }
 

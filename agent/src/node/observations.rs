@@ -1,4 +1,4 @@
-//! What this agent knows about the cluster, for the overview of the web interface.
+//! What this agent knows about the cluster, for its diagnosis.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,21 +6,31 @@ use std::time::Duration;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::{Consistency, Error, Node, Obstacle, RaftServer, ReadOptions};
+use super::{Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions};
 use crate::leader::autopilot::ClusterHealth;
 use crate::leader::{SUPPORTS_HISTORY, all_servers_support};
+use crate::rpc::ServerStatus;
 use crate::tls::expiry::CertificateFile;
 use agent_client::tls::pem::Validity;
 use agent_gossip::Member;
 use agent_state::{Answer, CaRoot, HistoryEntry, Query};
 use agent_types::alarm::Alarm;
+use agent_types::diagnosis::CatalogHealth;
 
 /// Timeout of each question to other servers. The overview asks again after as long.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What an agent knows about the cluster. What nobody tells is empty.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterObservations {
+    /// Name of this agent; empty if it describes another datacenter.
+    pub node: String,
+    /// `NAMESPACE/NAME` of the ConsulCluster that this agent is a pod of.
+    pub owner: Option<String>,
+    /// Without a leader, what each server that answers says about itself.
+    pub statuses: Vec<ServerStatus>,
+    /// The health of the catalog, from any server.
+    pub catalog: Option<CatalogHealth>,
     /// Id of the cluster.
     pub cluster_id: Option<Uuid>,
     /// Health of the servers; `None` without a leader.
@@ -40,7 +50,7 @@ pub struct ClusterObservations {
     /// Why this server has no room on its disk, if it has none.
     pub disk_full: Option<String>,
     /// This agent's alarms.
-    pub alarms: Vec<Alarm>,
+    pub alarms: Vec<(Alarm, Cause)>,
     /// Why this server has no leader, if it knows.
     pub obstacle: Option<Obstacle>,
 }
@@ -61,12 +71,13 @@ impl Node {
                 false => None,
             }
         };
-        let (health, configuration, cluster_id, history, roots) = tokio::join!(
+        let (health, configuration, cluster_id, history, roots, status) = tokio::join!(
             node.current_health(),
             node.known_configuration(),
             node.look_up(Query::ClusterId),
             history,
             node.look_up(Query::CaRoots),
+            node.any_server_status(&members),
         );
         let mut observations = ClusterObservations {
             cluster_id: match cluster_id {
@@ -74,6 +85,7 @@ impl Node {
                 _ => None,
             },
             health: health?,
+            catalog: status.map(|status| status.catalog),
             configuration,
             members,
             history: match history {
@@ -87,7 +99,12 @@ impl Node {
             ..ClusterObservations::default()
         };
         if node.remote_datacenter.is_none() {
-            observations.alarms = node.alarms();
+            if observations.health.is_none() {
+                observations.statuses = node.server_statuses(&observations.members).await;
+            }
+            observations.node.clone_from(&node.config().node_name);
+            observations.owner = crate::pod::of_process();
+            observations.alarms = node.alarms_with_causes();
             observations.obstacle = node.leadership_obstacle();
             let tls = node.tls();
             observations.certificates = tls.certificate_files();

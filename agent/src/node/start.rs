@@ -44,7 +44,7 @@ pub enum StartError {
     },
     /// The node id in the data dir is not a UUID.
     #[error(
-        "{path} does not hold a node id (a UUID): put it back, or remove the file to get a new one"
+        "{path} does not contain a node id (a UUID): restore it, or remove the file to get a new one"
     )]
     NodeId {
         /// The file.
@@ -525,6 +525,7 @@ fn tags(config: &Config, node_id: Uuid) -> Tags {
     let mut tags = Tags::from([
         ("dc", config.datacenter.as_str()),
         ("build", crate::BUILD),
+        (crate::RELEASE_TAG, crate::AGENT_VERSION),
         // Nomad expects this tag on every member.
         ("segment", ""),
         ("vsn", "2"),

@@ -65,6 +65,13 @@ impl StateCheck {
             .collect()
     }
 
+    /// Whether a majority of the servers has another state than this node.
+    pub(super) fn differs(&self, node: &str) -> bool {
+        let findings = self.findings();
+        let mut of_node = findings.values().filter(|finding| finding.node == node);
+        of_node.any(|finding| matches!(finding.verdict, crate::rpc::Verdict::Differs(_)))
+    }
+
     /// Adds findings, drops those on servers that are gone, and logs the alarms that begin or end.
     fn update(&self, news: Findings, status: &Status) {
         let mut findings = self.findings();
@@ -102,7 +109,7 @@ impl Node {
             Ok(Answer::StateReport(report)) => Ok(report),
             Ok(_) => Err(Error::Unknown),
             Err(Error::Refused(why)) if why.contains("another version") => Err(Error::Refused(
-                "the leader runs a release before 0.3.0, which compares no states: upgrade it first"
+                "the leader runs a release before 0.3.0, which cannot compare states: upgrade it first"
                     .to_owned(),
             )),
             Err(error) => Err(error),
@@ -213,8 +220,10 @@ impl Server {
                 }
                 Ok(Answer::StateHash(HashAnswer::Behind)) => "it has not caught up".to_owned(),
                 Err(Error::Unreachable) => "the leader cannot reach it".to_owned(),
-                Ok(_) | Err(Error::Unknown) => "it gave no hash in time".to_owned(),
-                Err(Error::Refused(_)) => "it refuses, as releases before 0.3.0 do".to_owned(),
+                Ok(_) | Err(Error::Unknown) => "it returned no hash in time".to_owned(),
+                Err(Error::Refused(_)) => {
+                    "it rejected the request, as releases before 0.3.0 do".to_owned()
+                }
                 Err(error) => error.to_string(),
             };
             hashes.insert(id, Err(why));

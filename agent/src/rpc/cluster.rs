@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use agent_types::coordinate::Coordinate;
+use agent_types::diagnosis::CatalogHealth;
 
 /// One server of the Raft configuration, as `/v1/operator/raft/configuration` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +74,21 @@ pub struct ClusterHealth {
     pub healthy: bool,
     /// How many healthy voters may fail before the quorum is lost.
     pub failure_tolerance: usize,
+}
+
+/// What one server says about itself, also without a leader.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerStatus {
+    /// Consul node id.
+    pub id: Uuid,
+    /// Whether it leads a quorum, or hears from a leader.
+    pub has_leader: bool,
+    /// Term of its last log entry.
+    pub last_term: u64,
+    /// Index of its last log entry; 0 if it has no Raft data.
+    pub last_index: u64,
+    /// The health of the catalog in its state.
+    pub catalog: CatalogHealth,
 }
 
 /// A datacenter and the network coordinates of its servers.

@@ -134,7 +134,15 @@ pub(super) fn normalize(
                     return Err(format!("json: unknown field {key:?}"));
                 }
                 UnknownKeys::Ignore | UnknownKeys::RejectIfSet => continue,
-                UnknownKeys::Reject => return Err(format!("invalid config key {key}")),
+                UnknownKeys::Reject => {
+                    let names = fields.iter().map(|(field, _)| *field);
+                    let meant = agent_types::suggest::closest(&name, names);
+                    let meant = meant.map(|field| format!("; did you mean {field}?"));
+                    return Err(format!(
+                        "invalid config key {key}{}",
+                        meant.unwrap_or_default()
+                    ));
+                }
             }
         };
         // As in Go, null leaves a field unset.

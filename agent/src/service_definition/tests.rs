@@ -61,7 +61,7 @@ fn unknown_keys_are_errors() {
         RawDefinition::service_in_file(json!({"name": "web", "check": {"intervall": "1s"}}));
     assert_eq!(
         invalid.expect_err("unknown"),
-        "check: invalid config key intervall"
+        "check: invalid config key intervall; did you mean interval?"
     );
     let invalid = RawDefinition::service_in_file(json!("web"));
     assert_eq!(

@@ -5,6 +5,7 @@ pub mod alarm;
 pub mod archive;
 pub mod cidr;
 pub mod coordinate;
+pub mod diagnosis;
 pub mod document;
 pub mod duration;
 pub mod escape;
@@ -20,6 +21,7 @@ pub mod percent;
 pub mod readiness;
 mod reported_errors;
 mod secret;
+pub mod suggest;
 pub mod table;
 
 pub use gossip_key::{GossipKey, KeyError};

@@ -51,7 +51,11 @@ const ROWS: &[(&str, Status, &str)] = &[
         "also ends the command when the session could not be renewed for 15 s",
     ),
     ("maint", Same, ""),
-    ("members", Same, ""),
+    (
+        "members",
+        Differs,
+        "a last column `Release` has the consulcluster version; it says so if the token may see no member",
+    ),
     (
         "migrate",
         Ours,
@@ -61,7 +65,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "operator",
         Differs,
-        "`raft`, `autopilot` and `usage`; `raft verify` is ours; `area` and `utilization` are Enterprise features",
+        "`raft`, `autopilot` and `usage`; `raft verify`, `raft recover` and `raft set-aside` are ours; `area` and `utilization` are Enterprise features",
     ),
     ("reload", Same, ""),
     ("rtt", Same, ""),
@@ -72,17 +76,26 @@ const ROWS: &[(&str, Status, &str)] = &[
         "[another file format](backup.md#snapshot-formats), but Consul's are inspected and restored, too; no `agent`, which is an Enterprise feature",
     ),
     (
+        "status",
+        Ours,
+        "[health, problems and their remedies](status.md)",
+    ),
+    (
         "validate",
         Differs,
         "also finds mistakes that Consul's agent meets at its start, such as missing files",
     ),
-    ("version", Same, ""),
+    (
+        "version",
+        Differs,
+        "the second line, and `Release` in JSON, have the consulcluster version",
+    ),
     ("watch", Differs, "prints the JSON of the API as it is"),
     ("acl", Same, ""),
     (
         "connect",
         Differs,
-        "`ca get-config` and `ca set-config` only",
+        "`ca get-config` and `ca set-config` only; `ca rotate` is ours",
     ),
     ("debug", Differs, "no profiles of the Go runtime"),
     (

@@ -60,7 +60,7 @@ fn copies_of_a_running_cluster_are_refused() {
         assert_refused_as_copy(&mut cluster, copy);
     }
     let warning = cluster["B"]
-        .wait_for_line("Two processes have one identity")
+        .wait_for_line("Two processes have the same node ID")
         .text;
     assert!(warning.contains(&cluster.address("E")), "{warning}");
 

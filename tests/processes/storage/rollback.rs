@@ -96,7 +96,7 @@ fn a_majority_that_went_back_unseen_never_overwrites_the_intact_server() {
     let said = cluster["A"].wait_for_alarm(&format!("diverged_history.{leader}"));
     assert!(said.contains("which has no leader"), "{said}");
     cluster["B"].wait_for_alarm("diverged_history.A");
-    cluster["B"].wait_for_line("Server A has another history than B");
+    cluster["B"].wait_for_line("Server A has a Raft history that diverges from that of B");
     let metrics = cluster["B"]
         .get("/v1/agent/metrics?format=prometheus")
         .text();
@@ -105,7 +105,7 @@ fn a_majority_that_went_back_unseen_never_overwrites_the_intact_server() {
         "{metrics}"
     );
     let overview = cluster["B"].get("/v1/internal/ui/cluster").text();
-    assert!(overview.contains("has another history"), "{overview}");
+    assert!(overview.contains("history that diverges"), "{overview}");
     assert_eq!(cluster["A"].get("/v1/agent/ready").status, 503);
     assert_eq!(cluster["B"].value("late", "consistent"), None);
 

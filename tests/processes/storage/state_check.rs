@@ -22,7 +22,7 @@ fn wait_until_all_agree(agent: &Agent) {
 }
 
 /// Adds a key to the newest snapshot of a stopped server, with valid checksums.
-fn tamper(data: &Path) {
+pub(crate) fn tamper(data: &Path) {
     let snapshots = SnapshotStore::open(Arc::new(RealDisk), &data.join("raft/snapshots"));
     let snapshots = snapshots.expect("a directory of snapshots");
     let file = snapshots.latest().expect("a snapshot").expect("a snapshot");
@@ -108,7 +108,7 @@ fn a_server_that_differs_is_named_until_its_data_is_moved_aside() {
     assert!(
         output
             .stdout
-            .contains("Stop C, move its raft directory aside")
+            .contains("agent operator raft set-aside -node=C")
     );
 
     // The leader restarts while C is down: only B can tell it.

@@ -51,6 +51,7 @@ impl Driver {
                 id: who.id,
                 addr: who.addr,
                 tags: tags.clone(),
+                outsider: clash.outsider(),
             }
         });
         let Some(conflict) = conflict else {
@@ -160,7 +161,7 @@ impl Driver {
             && server.status != Status::Left;
         (is_reserved && !is_server(tags)).then(|| {
             format!(
-                "name '{0}' is reserved for the server {1} at {2}, which is down: choose another name, or run `agent force-leave {0}` if that server is gone for good",
+                "name '{0}' is reserved for the server {1} at {2}, which is down: choose another name, or run `agent force-leave {0}` if that server is permanently gone",
                 server.name, server.id, server.addr
             )
         })

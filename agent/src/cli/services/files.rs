@@ -80,6 +80,7 @@ fn services_in(file: &SourceFile) -> Result<Vec<Value>, String> {
 /// The path of the key that a message is about: `service.check.intervall` for `service: check: invalid config key
 /// intervall`. The parser knows only where the service begins, whose name in quotes may be part of the message.
 fn path_in(message: &str) -> String {
+    let message = message.split("; did you mean").next().unwrap_or(message);
     let message = message.replace("invalid config key ", "");
     let keys = message.split(": ").filter(|part| !part.starts_with('"'));
     keys.collect::<Vec<_>>().join(".")

@@ -36,11 +36,11 @@ fn services_and_checks_are_parsed_from_json_and_hcl() {
     for (more, wanted) in [
         (
             r#"{"nam": "x"}"#,
-            "a.json:1:33: services: invalid config key nam",
+            "a.json:1:33: services: invalid config key nam; did you mean name?",
         ),
         (
             r#"{"name": "x", "prt": 1}"#,
-            "a.json:1:33: services: \"x\": invalid config key prt",
+            "a.json:1:33: services: \"x\": invalid config key prt; did you mean port?",
         ),
         (
             r#"{"port": 1}"#,

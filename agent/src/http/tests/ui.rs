@@ -318,6 +318,7 @@ async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leade
             "ID": Uuid::from_u128(n.into()),
             "Address": format!("127.0.0.{n}:8300"),
             "Version": "1.19.0",
+            "Release": "",
             "Status": status,
             "Healthy": healthy,
             "LastContact": contact,
@@ -340,6 +341,10 @@ async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leade
     let rest = json!({
         "ClusterID": id,
         "Datacenter": "dc1",
+        "Node": "",
+        "Release": crate::AGENT_VERSION,
+        "Catalog": null,
+        "Survivor": null,
         "Leader": "s1",
         "Voters": 2,
         "Quorum": 2,

@@ -103,6 +103,7 @@ impl Node {
                 .datacenters()
                 .map(|found| Response(found.map(Answer::Datacenters)))
                 .boxed(),
+            Request::Status => self.answer_status().map(Response).boxed(),
             Request::Fire(_) => at_once(Err(Error::Refused(
                 "agents fire events themselves within a datacenter".to_owned(),
             ))),

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod checks;
+mod health_counts;
 mod lookups;
 mod queries;
 mod session_checks;

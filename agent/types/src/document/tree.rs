@@ -72,7 +72,8 @@ pub struct TreeError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Kind {
     Message(String),
-    UnknownKey(String),
+    /// With the keys that are valid there.
+    UnknownKey(String, &'static [&'static str]),
 }
 
 impl TreeError {
@@ -82,6 +83,14 @@ impl TreeError {
             at: Some(at),
             path: Vec::new(),
             kind: Kind::Message(message.into()),
+        }
+    }
+
+    /// For an unknown key, the valid one of the same block that was probably meant.
+    pub fn suggestion(&self) -> Option<&'static str> {
+        match &self.kind {
+            Kind::UnknownKey(key, valid) => crate::suggest::closest(key, valid.iter().copied()),
+            Kind::Message(_) => None,
         }
     }
 
@@ -100,7 +109,7 @@ impl fmt::Display for TreeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = self.path.iter().rev().map(String::as_str);
         match &self.kind {
-            Kind::UnknownKey(key) => {
+            Kind::UnknownKey(key, _) => {
                 let path: Vec<_> = path.chain([key.as_str()]).collect();
                 write!(f, "invalid config key {}", path.join("."))
             }
@@ -144,11 +153,11 @@ impl de::Error for TreeError {
         Self::invalid_type(found, wanted)
     }
 
-    fn unknown_field(field: &str, _: &'static [&'static str]) -> Self {
+    fn unknown_field(field: &str, valid: &'static [&'static str]) -> Self {
         Self {
             at: None,
             path: Vec::new(),
-            kind: Kind::UnknownKey(field.to_owned()),
+            kind: Kind::UnknownKey(field.to_owned(), valid),
         }
     }
 
@@ -338,7 +347,7 @@ impl<'de> MapAccess<'de> for Entries<'de> {
         };
         if let Some(first) = self.earlier(entry) {
             let message = format!(
-                "{} is set twice, first in line {}",
+                "{} is set twice, first on line {}",
                 entry.key, first.at.line
             );
             return Err(TreeError::new(entry.at, message));

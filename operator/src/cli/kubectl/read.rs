@@ -1,21 +1,22 @@
 //! Sub-commands that only read: `status`, `bootstrap-log` and `logs`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use agent_types::diagnosis::{self, Step, quote};
 use anyhow::{Context as _, bail};
 use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _};
+use http::Method;
 use k8s_openapi::api::core::v1::{Event, Pod, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, ListParams, LogParams};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::status_text::{StatusInput, age, render};
+use crate::cli::findings::{Access, Findings};
 use crate::crd::{ConsulCluster, ConsulSnapshotSchedule, read_lenient};
 use crate::driver::kube::agents::{Agents, Reach, Target};
 use crate::driver::kube::{credentials_by_pod, read_cluster_secrets, target};
 use crate::names;
-use crate::observe::Answers;
 use crate::security::ClusterSecrets;
 
 /// Refresh interval of `status --watch`.
@@ -126,7 +127,14 @@ pub(super) async fn status_text_of(
     let cluster = context.cluster(name).await?;
     let own = cluster.name_any();
     let pods = context.servers(&own).await?;
-    let answers = ask(context, &cluster, &pods).await;
+    let targets = targets(context, &cluster, &pods).await;
+    let leader = cluster.status.as_ref().and_then(|s| s.leader.as_deref());
+    // For agents that do not respond, or if the user may not use the pod proxy, the status shows the last known index.
+    let agents = Agents::new(context.client.clone(), Reach::Proxy);
+    let answers = agents.ask_all(&targets, leader).await;
+    let answering = targets.iter().filter(|one| answers.contains_key(&one.node));
+    let server = answering.min_by_key(|one| Some(one.node.as_str()) != leader);
+    let findings = findings(&agents, server).await.unwrap_or_default();
     // A user without access to schedules still sees the rest.
     let schedules = context
         .stored::<ConsulSnapshotSchedule>()
@@ -139,32 +147,59 @@ pub(super) async fn status_text_of(
         .filter_map(|schedule| read_lenient::<ConsulSnapshotSchedule>(schedule).ok())
         .filter(|schedule| schedule.spec.cluster == own)
         .collect();
-    Ok(render(&StatusInput {
+    let text = render(&StatusInput {
         cluster: &cluster,
         pods: &pods,
         answers: &answers,
         schedules: &schedules,
         now: Timestamp::now(),
-    }))
+    });
+    let status = cluster.status.clone().unwrap_or_default();
+    Ok(text + &findings.render(&status, &access(context, &cluster, server)))
 }
 
-/// Queries the agents through the API server's pod proxy. For agents that do not respond, or if the
-/// user may not use the proxy, the status shows the last known index.
-async fn ask(
-    context: &KubeContext,
-    cluster: &ConsulCluster,
-    pods: &[Pod],
-) -> BTreeMap<String, Answers> {
+/// The diagnosis of a server.
+async fn findings(agents: &Agents, server: Option<&Target>) -> Option<Findings> {
+    let text = agents.call(server?, Method::GET, diagnosis::PATH, String::new(), None);
+    serde_json::from_str(&text.await.ok()?).ok()
+}
+
+/// How remedies reach the cluster, and through this server its API.
+fn access(context: &KubeContext, cluster: &ConsulCluster, server: Option<&Target>) -> Access {
+    let scope = format!("--namespace {}", quote(&context.namespace));
+    let resource = format!("{} {scope}", cluster.name_any());
+    let pod = server.map_or("", |server| &server.pod);
+    let has_token = server.is_some_and(|server| server.credentials.management.is_some());
+    let token = has_token.then(|| "-token-file=/consul/secure/token".to_owned());
+    let resume = Step::shell(
+        "The cluster is paused, so the operator repairs nothing. Resume it:",
+        format!("kubectl consulcluster resume {resource}"),
+    );
+    Access {
+        agent: format!(
+            "kubectl exec {pod} {scope} -c {} -- /bin/agent",
+            names::CONTAINER
+        ),
+        flags: token.into_iter().collect(),
+        resource: Some(resource),
+        // The same for as long as the spec is, so that `--watch` prints nothing new.
+        new_token: format!(
+            "generation-{}",
+            cluster.metadata.generation.unwrap_or_default()
+        ),
+        resume: cluster.spec.paused.then_some(resume),
+    }
+}
+
+/// The agents of these pods, with their tokens if the user may read the Secret.
+async fn targets(context: &KubeContext, cluster: &ConsulCluster, pods: &[Pod]) -> Vec<Target> {
     let secret = context
         .api::<Secret>()
         .get_opt(&names::cluster_secrets(&cluster.name_any()))
         .await;
     let secrets = secret.ok().flatten();
     let secrets = secrets.and_then(|secret| read_cluster_secrets(secret).ok());
-    let targets = context.targets(cluster, pods, secrets.as_ref());
-    let leader = cluster.status.as_ref().and_then(|s| s.leader.clone());
-    let agents = Agents::new(context.client.clone(), Reach::Proxy);
-    agents.ask_all(&targets, leader.as_deref()).await
+    context.targets(cluster, pods, secrets.as_ref())
 }
 
 /// Runs `bootstrap-log`.

@@ -1,17 +1,31 @@
 //! `operator local status`: observes a cluster without changing it.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use agent_client::Client;
 use anyhow::Result;
 use k8s_openapi::jiff::Timestamp;
 use serde_yaml::with::singleton_map_recursive;
 
+use super::up::own_command;
 use super::{ClusterSelector, locate};
-use crate::crd::{ConsulCluster, ConsulClusterStatus, MemberRole, MemberStatus, condition};
+use crate::cli::NotReady;
+use crate::cli::findings::{Access, Findings};
+use crate::crd::{ConsulCluster, ConsulClusterStatus, MemberRole, MemberStatus, Phase, condition};
 use crate::driver::Driver;
-use crate::driver::local::cluster_dir::ClusterDir;
+use crate::driver::local::Local;
+use crate::driver::local::cluster_dir::{ClusterDir, LOCK};
 use crate::observe::{Agent, Observed};
-use crate::plan::plan;
+use crate::plan::{Step, plan};
 use crate::status::alarms;
+use agent_types::diagnosis::{self, quote};
 use agent_types::table;
+
+/// Time limit for the diagnosis. Without a leader, the agent waits two seconds twice.
+const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(6);
 
 /// Arguments of `operator local status`.
 #[derive(Debug, clap::Args)]
@@ -40,13 +54,18 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let mut local = locate::driver(ClusterDir::open_read_only(&dir)?)?;
     let observed = local.observe().await?;
     let step = plan(local.desired(), &observed);
-    let status = crate::status::status(
+    let mut status = crate::status::status(
         local.cluster(),
         local.desired(),
         &observed,
         &step,
         Timestamp::now(),
     );
+    let is_idle = matches!(step, Step::Steady | Step::Hibernated { .. });
+    let is_abandoned = !is_idle && is_unlocked(local.cluster_dir().path());
+    if is_abandoned {
+        mark_abandoned(&mut status, &step);
+    }
     let cluster = ConsulCluster {
         status: Some(status.clone()),
         ..local.cluster().clone()
@@ -63,9 +82,78 @@ pub(super) async fn run(args: &Args) -> Result<()> {
             String::from_utf8(text)?
         }
         Output::Table | Output::Wide => {
-            tables(&cluster, &status, &observed, args.output == Output::Wide)
+            let tables = tables(&cluster, &status, &observed, args.output == Output::Wide);
+            let (findings, server) = findings(&local, &status).await.unwrap_or_default();
+            let is_ready = is_idle && !findings.is_critical();
+            let access = access(&local, &server, is_abandoned);
+            super::super::print(&format!("{tables}\n{}", findings.render(&status, &access)))?;
+            return if is_ready {
+                Ok(())
+            } else {
+                Err(NotReady.into())
+            };
         }
     })
+}
+
+/// Whether the kernel lists no lock on the directory's lock file. Taking the lock to find out would refuse an operator
+/// that starts at the same time.
+fn is_unlocked(dir: &Path) -> bool {
+    let Ok(file) = dir.join(LOCK).metadata() else {
+        return true;
+    };
+    let inode = format!(":{} ", file.ino());
+    fs::read_to_string("/proc/locks").is_ok_and(|locks| !locks.contains(&inode))
+}
+
+/// Says in the status that nothing carries out the next step.
+fn mark_abandoned(status: &mut ConsulClusterStatus, step: &Step) {
+    let message =
+        format!("no operator is running for this cluster; the next step would be: {step}");
+    for found in &mut status.conditions {
+        let value = match found.type_.as_str() {
+            condition::STALLED => "True",
+            condition::RECONCILING => "False",
+            _ => continue,
+        };
+        // A stall keeps its reason, which scripts match.
+        if found.status != value {
+            (found.status, found.reason) = (value.to_owned(), "OperatorNotRunning".to_owned());
+            found.message.clone_from(&message);
+        }
+    }
+    (status.phase, status.message) = (Some(Phase::Stalled), Some(message));
+}
+
+/// The diagnosis of the leader, or of another server, and its HTTP address.
+async fn findings(local: &Local, status: &ConsulClusterStatus) -> Option<(Findings, String)> {
+    let mut servers: Vec<_> = status.members.iter().filter(|m| m.role.is_some()).collect();
+    servers.sort_by_key(|member| member.role != Some(MemberRole::Leader));
+    let address = format!("{}:8500", servers.first()?.address.as_ref()?);
+    let client = local
+        .tokens()
+        .for_servers(&Client::new(&address).ok()?)
+        .ok()?;
+    let client = client.with_timeout(DIAGNOSIS_TIME_MAX);
+    Some((client.get_json(diagnosis::PATH).await.ok()?, address))
+}
+
+fn access(local: &Local, server: &str, is_abandoned: bool) -> Access {
+    let dir = local.cluster_dir().path();
+    let word = |path: &Path| quote(&path.to_string_lossy()).into_owned();
+    let start = format!(
+        "{} local up --resume --detach --dir {}",
+        quote(&own_command()),
+        word(dir)
+    );
+    let text = "No operator is running for this cluster, so nothing is repaired. Run it until the cluster is ready:";
+    Access {
+        agent: word(local.program()),
+        flags: vec![format!("-http-addr={server}")],
+        resource: None,
+        new_token: Timestamp::now().as_second().to_string(),
+        resume: is_abandoned.then(|| diagnosis::Step::shell(text, start)),
+    }
 }
 
 /// The columns of `kubectl get`, then one line per agent and per alarm.

@@ -51,6 +51,9 @@ pub(in crate::cli) struct Args {
     /// Directory for data and logs of the agents [default: .consulcluster/NAME]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
+    /// Continue with the ConsulCluster that was last used in --dir, instead of a file
+    #[arg(long, requires = "dir", conflicts_with = "file")]
+    resume: bool,
     /// Exit when the cluster is ready and leave the agents running
     #[arg(long)]
     detach: bool,
@@ -159,16 +162,24 @@ struct Up {
 impl Up {
     fn new(args: &Args) -> Result<Self> {
         let file = args.file.as_deref().map(File::new);
-        let cluster = match &args.file {
-            Some(path) => read_cluster(path)?,
-            None => {
+        let resumed = args.dir.as_deref().filter(|_| args.resume);
+        let resumed = resumed.map(|dir| locate::driver(ClusterDir::open_read_only(dir)?));
+        let resumed = resumed.transpose()?;
+        let cluster = match (&args.file, &resumed) {
+            (Some(path), _) => read_cluster(path)?,
+            (None, Some(before)) => before.cluster().clone(),
+            (None, None) => {
                 let mut sample = crate::crd::read(DEFAULT_CLUSTER)?;
                 (sample.spec.resources, sample.spec.client_pods) = (None, None);
                 sample
             }
         };
         warn(&cluster);
-        let program = program(args.agent.as_deref()).map_err(|text| anyhow!(text))?;
+        let agent = args
+            .agent
+            .as_deref()
+            .or(resumed.as_ref().map(Local::program));
+        let program = program(agent).map_err(|text| anyhow!(text))?;
         let name = cluster.metadata.name.clone().unwrap_or_default();
         if let Some(base) = args.bind_base {
             address::check(base)?;
@@ -491,7 +502,7 @@ fn display_path(path: &Path) -> String {
         .to_string()
 }
 
-fn own_command() -> String {
+pub(super) fn own_command() -> String {
     std::env::current_exe().map_or_else(|_| "operator".to_owned(), |path| display_path(&path))
 }
 

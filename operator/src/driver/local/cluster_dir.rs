@@ -17,7 +17,7 @@ use crate::crd::ConsulCluster;
 use crate::observe::{BootstrapState, Hibernation, RaftData};
 
 const STATE: &str = "state.json";
-const LOCK: &str = "lock";
+pub(crate) const LOCK: &str = "lock";
 
 /// Prefix of a `raft/` folder that was moved aside. A token may follow, then the time.
 const ASIDE: &str = "raft.aside-";

@@ -214,3 +214,34 @@ fn a_refused_server_of_another_cluster_is_reported_and_the_cluster_stays_ready()
     let table = cluster.operator("status", &[]).success();
     assert!(table.contains(&format!("alarm: {alarm}")), "{table}");
 }
+
+#[test]
+fn status_says_when_nothing_heals_and_its_remedy_works() {
+    let cluster = LocalCluster::new("{servers: 3}");
+    cluster.operator("up", &["--detach"]).success();
+    let table = cluster.operator("status", &[]).success();
+    assert!(
+        table.contains("2 of 3 voters; failure tolerance"),
+        "{table}"
+    );
+    assert!(table.contains("services     1: 1 passing"), "{table}");
+
+    let pid = cluster.pid("demo-server-1").to_string();
+    let killed = std::process::Command::new("kill")
+        .args(["-9", &pid])
+        .status();
+    assert!(killed.expect("kill runs").success());
+    let status = cluster.wait_for("the loss is noticed", |status| status["phase"] != "Running");
+    assert_eq!(status["phase"], "Stalled", "{status}");
+    let output = cluster.operator("status", &[]);
+    assert_eq!(output.code, Some(2), "{output:?}");
+    let mut lines = output.stdout.lines();
+    let remedy = lines
+        .find(|line| line.contains("local up"))
+        .expect("a remedy");
+    let ran = std::process::Command::new("sh")
+        .args(["-c", remedy])
+        .output();
+    assert!(ran.expect("sh runs").status.success(), "{remedy}");
+    cluster.wait_until_steady(3);
+}

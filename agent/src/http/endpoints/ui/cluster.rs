@@ -1,11 +1,11 @@
-//! `GET /v1/internal/ui/cluster`: what the overview of the web interface shows.
+//! `GET /v1/internal/ui/cluster`: the diagnosis that the overview of the web interface and `agent status` show.
 
 use std::time::Duration;
 
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::problems::{Problem, problems};
+use super::problems::{problems, survivor};
 use crate::http::blocking::check_scope;
 use crate::http::endpoints::autopilot;
 use crate::http::endpoints::connect::time;
@@ -15,8 +15,10 @@ use crate::http::response::Response;
 use crate::http::{Api, Server};
 use crate::leader::autopilot::ServerHealth;
 use crate::node::{ClusterObservations, RaftServer};
+use crate::rpc::ServerStatus;
 use agent_gossip::{Member, Status};
 use agent_state::{HistoryEntry, HistoryEvent};
+use agent_types::diagnosis::{CatalogHealth, Problem, Survivor};
 use agent_types::duration;
 
 /// Servers, problems with their remedies, certificates and history of the cluster. Answers without a leader, too.
@@ -38,13 +40,19 @@ struct Overview<'a> {
     #[serde(rename = "ClusterID")]
     cluster_id: String,
     datacenter: &'a str,
+    /// Name and version of the agent that answers. The name is empty if it describes another datacenter.
+    node: &'a str,
+    release: &'static str,
     /// Node name; empty without a leader.
     leader: &'a str,
     voters: usize,
     quorum: usize,
     failure_tolerance: usize,
     servers: Vec<ServerView<'a>>,
+    catalog: Option<CatalogHealth>,
     problems: Vec<Problem>,
+    /// Only if the quorum is lost, and the logs of all remaining servers were compared.
+    survivor: Option<Survivor>,
     certificates: Vec<Certificate>,
     /// The oldest first.
     history: Vec<HistoryView<'a>>,
@@ -59,11 +67,13 @@ struct ServerView<'a> {
     id: Uuid,
     address: String,
     version: &'a str,
+    release: &'a str,
     status: &'static str,
     healthy: bool,
     last_contact: String,
-    last_term: u64,
-    last_index: u64,
+    /// Null if it is unknown.
+    last_term: Option<u64>,
+    last_index: Option<u64>,
     stable_since: String,
     /// Whether it runs with `-bootstrap`.
     bootstrap: bool,
@@ -102,6 +112,7 @@ fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
     let member = member(observed, server.id);
     let build = member.and_then(|member| member.tags.get("build"));
     let version = build.and_then(|build| build.split(':').next());
+    let status = status(observed, server.id);
     ServerHealth {
         id: server.id,
         name: server.node.clone(),
@@ -110,9 +121,11 @@ fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
         version: version.unwrap_or_default().to_owned(),
         leader: false,
         last_contact: None,
-        last_term: 0,
-        last_index: server.last_index,
-        healthy: member.is_some_and(|member| member.status == Status::Alive),
+        last_term: status.map_or(0, |status| status.last_term),
+        last_index: status.map_or(0, |status| status.last_index),
+        // A server that has lost its Raft data cannot vote.
+        healthy: member.is_some_and(|member| member.status == Status::Alive)
+            && status.is_none_or(|status| status.last_index > 0),
         voter: server.voter,
         stable_since_ms: 0,
     }
@@ -122,6 +135,11 @@ fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
 pub(super) fn member(observed: &ClusterObservations, id: Uuid) -> Option<&Member> {
     let found = observed.members.iter().find(|member| member.id == id);
     found.map(|member| &**member)
+}
+
+/// What the server with a node id says about itself, if there is no leader.
+pub(super) fn status(observed: &ClusterObservations, id: Uuid) -> Option<&ServerStatus> {
+    observed.statuses.iter().find(|status| status.id == id)
 }
 
 /// Time since a server last answered the leader, in whole milliseconds: more digits say nothing.
@@ -153,6 +171,8 @@ impl<'a> Overview<'a> {
                 .cluster_id
                 .map_or_else(String::new, |id| id.to_string()),
             datacenter,
+            node: &observed.node,
+            release: crate::AGENT_VERSION,
             leader: leader.map_or("", |server| &server.name),
             voters,
             quorum: quorum(voters),
@@ -161,6 +181,8 @@ impl<'a> Overview<'a> {
                 .iter()
                 .map(|server| ServerView::of(server, observed))
                 .collect(),
+            catalog: observed.catalog,
+            survivor: survivor(observed, servers),
             problems: problems(observed, servers, unix_ms),
             certificates: certificates(observed),
             history: observed
@@ -173,18 +195,21 @@ impl<'a> Overview<'a> {
 }
 
 impl<'a> ServerView<'a> {
-    fn of(server: &'a ServerHealth, observed: &ClusterObservations) -> Self {
+    fn of(server: &'a ServerHealth, observed: &'a ClusterObservations) -> Self {
         let member = member(observed, server.id);
+        let release = member.and_then(|member| member.tags.get(crate::RELEASE_TAG));
+        let is_known = server.last_index > 0;
         Self {
             name: &server.name,
             id: server.id,
             address: server.address.to_string(),
             version: &server.version,
+            release: release.unwrap_or_default(),
             status: autopilot::status(server),
             healthy: server.healthy,
             last_contact: last_contact(server).unwrap_or_default(),
-            last_term: server.last_term,
-            last_index: server.last_index,
+            last_term: is_known.then_some(server.last_term),
+            last_index: is_known.then_some(server.last_index),
             stable_since: match server.stable_since_ms {
                 0 => String::new(),
                 ms => time(ms),

@@ -5,24 +5,27 @@ use uuid::Uuid;
 
 use super::*;
 use crate::leader::autopilot::ClusterHealth;
-use crate::node::Obstacle;
+use crate::node::{Cause, Obstacle, ObstacleKind};
+use crate::rpc::ServerStatus;
 use crate::tls::expiry::CertificateFile;
 use agent_gossip::{Member, Tags};
 use agent_state::CaRoot;
-use agent_types::alarm::AlarmKind;
+use agent_types::alarm::{Alarm, AlarmKind};
+use agent_types::diagnosis::Severity;
 
 const OWN: Uuid = Uuid::from_u128(500);
 const DAY: i64 = 86_400;
 /// Today.
 const NOW: i64 = 1000 * DAY;
 
-fn alarm_of(kind: AlarmKind) -> Alarm {
-    Alarm {
+fn alarm_of(kind: AlarmKind) -> (Alarm, Cause) {
+    let alarm = Alarm {
         kind,
         node: "s9".to_owned(),
         what: "It was found.".to_owned(),
         remedy: "Do this.".to_owned(),
-    }
+    };
+    (alarm, Cause::Unknown)
 }
 
 /// A cluster that tests damage.
@@ -67,6 +70,7 @@ impl Cluster {
         let members = (1..=count).map(|n| Arc::new(member_of(n, &[("cluster", &cluster)])));
         Self {
             observed: ClusterObservations {
+                node: "s1".to_owned(),
                 cluster_id: Some(OWN),
                 health: Some(ClusterHealth {
                     servers: Vec::new(),
@@ -95,6 +99,30 @@ impl Cluster {
         self.observed.health = None;
     }
 
+    /// Servers 1 to 3 of seven remain, and their logs end at these terms and indexes.
+    fn with_survivors(ends: [(u64, u64); 3]) -> Self {
+        let mut cluster = Self::of(7);
+        cluster.without_leader();
+        for n in 4..=7 {
+            cluster.lose(n, Status::Failed);
+            cluster.servers[n - 1].last_index = 0;
+        }
+        for (server, (last_term, last_index)) in cluster.servers.iter_mut().zip(ends) {
+            (server.last_term, server.last_index) = (last_term, last_index);
+            cluster.observed.statuses.push(ServerStatus {
+                id: server.id,
+                last_term,
+                last_index,
+                ..ServerStatus::default()
+            });
+        }
+        cluster
+    }
+
+    fn survivor(&self) -> Option<String> {
+        survivor(&self.observed, &self.servers).map(|survivor| survivor.name)
+    }
+
     fn problems(&self) -> Vec<Problem> {
         problems(&self.observed, &self.servers, NOW as u64 * 1000)
     }
@@ -115,25 +143,25 @@ fn each_problem_has_a_remedy() {
     use Severity::{Critical, Warning};
     #[rustfmt::skip]
     let rows: [Row; 19] = [
-        (|c| c.without_leader(), Critical, "No cluster leader, although 3 of 3 voters are alive.", "by itself in about a second"),
-        (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Failed); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`raft/peers.json`"),
-        (|c| { c.without_leader(); c.servers.clear(); }, Critical, "reaches no server that belongs to a cluster", "`agent join ADDRESS`"),
-        (|c| c.observed.disk_full = Some("4096 bytes left".to_owned()), Critical, "is full, so it takes no writes and does not lead: 4096 bytes left.", "Free space"),
+        (|c| c.without_leader(), Critical, "an election is under way, with 3 of 3 voters alive.", "Wait a few seconds"),
+        (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Left); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`agent join 127.0.0.3:8301`"),
+        (|c| { c.without_leader(); c.servers.clear(); c.observed.members.clear(); }, Critical, "this agent knows no server", "`agent join`"),
+        (|c| c.observed.disk_full = Some("4096 bytes left".to_owned()), Critical, "s1 is full, so it accepts no writes and cannot lead: 4096 bytes left.", "free up disk space"),
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)), Critical, "It was found.", "Do this."),
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::ForeignCluster)), Warning, "It was found.", "Do this."),
-        (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle { what: "s4 is missing.".to_owned(), remedy: "Start it." }); }, Critical, "are alive. s4 is missing.", "Start it."),
+        (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle { what: "s4 is blocked.".to_owned(), remedy: "Open it.", kind: ObstacleKind::Local }); }, Critical, "on s1. s4 is blocked.", "Open it."),
         (|c| c.lose(2, Status::Failed), Warning, "Server s2 has failed", "`agent force-leave s2`"),
-        (|c| c.lose(2, Status::Left), Warning, "Server s2 is in the Raft configuration, but not in the gossip pool.", "remove-peer -address=127.0.0.2:8300`"),
-        (|c| { c.servers[2].healthy = false; c.servers[2].last_index = 500; }, Warning, "Server s3 is not healthy: it last answered the leader 2ms ago, and is 400 log entries behind.", "`refused a snapshot`"),
-        (|c| { c.servers[2].healthy = false; c.servers[2].last_contact = None; }, Warning, "it has not answered the leader yet", "`last_log_index`"),
-        (|c| if let Some(health) = &mut c.observed.health { health.failure_tolerance = 0 }, Warning, "If one more voter fails", "`agent -server -retry-join ADDRESS`"),
-        (|c| *c = Cluster::of(4), Warning, "4 voters tolerate no more failures than 3.", "`agent leave`"),
-        (|c| c.member(1).tags.insert("bootstrap", "1"), Warning, "Server s1 runs with `-bootstrap`, although the cluster has 3 servers.", "without `-bootstrap`"),
-        (|c| c.member(2).tags.insert("ft_new", "1"), Warning, "there is another one on s2 than on s1, s3.", "`agent version`"),
-        (|c| c.observed.certificates = certificate(NOW + 29 * DAY), Warning, "The TLS certificate /etc/a.pem expires at 1972-10-26T00:00:00Z.", "`agent reload`"),
-        (|c| c.observed.certificates = certificate(NOW - DAY), Critical, "The TLS certificate /etc/a.pem expired at 1972-09-26T00:00:00Z.", "`agent reload`"),
-        (|c| c.observed.roots = roots(NOW + DAY), Warning, "The root certificate of the service mesh expires at", "`agent connect ca set-config`"),
-        (|c| c.observed.members.push(Arc::new(Member { status: Status::Failed, ..member_of(9, &[]) })), Warning, "Member s9 has failed.", "`agent force-leave NAME`"),
+        (|c| c.lose(2, Status::Left), Warning, "Server s2 is in the Raft configuration, but not in the gossip pool.", "remove-peer -id=00000000-0000-0000-0000-000000000002`"),
+        (|c| { c.servers[2].healthy = false; c.servers[2].last_index = 500; }, Warning, "Server s3 is not healthy: it last answered the leader 2ms ago, and is 400 log entries behind.", "`agent status`"),
+        (|c| { c.member(1).tags.insert("bootstrap", "1"); c.lose(2, Status::Failed); }, Warning, "runs with `-bootstrap`", "Repair the unhealthy servers first: s2."),
+        (|c| if let Some(health) = &mut c.observed.health { health.failure_tolerance = 0 }, Warning, "The failure tolerance is 0", "Start one more server"),
+        (|c| *c = Cluster::of(4), Warning, "4 voters tolerate no more failures than 3.", "on s4: `agent leave`"),
+        (|c| c.member(1).tags.insert("bootstrap", "1"), Warning, "Server s1 runs with `-bootstrap`, although the cluster has 3 servers.", r#"`retry_join = ["127.0.0.2:8301", "127.0.0.3:8301"]`"#),
+        (|c| { c.member(2).tags.insert("release", "0.10.0"); c.member(3).tags.insert("release", "0.9.1"); }, Warning, "0.2.0 or older on s1; 0.9.1 on s3; 0.10.0 on s2.", "Install 0.10.0 on s1, s3,"),
+        (|c| c.observed.certificates = certificate(NOW + 29 * DAY), Warning, "The TLS certificate /etc/a.pem of s1 expires at 1972-10-26T00:00:00Z.", "`agent reload`"),
+        (|c| c.observed.certificates = certificate(NOW - DAY), Critical, "The TLS certificate /etc/a.pem of s1 expired at 1972-09-26T00:00:00Z.", "`agent reload`"),
+        (|c| c.observed.roots = roots(NOW + DAY), Warning, "The root certificate of the service mesh expires at", "`agent connect ca rotate`"),
+        (|c| { c.observed.owner = Some("ns/demo".to_owned()); c.lose(2, Status::Failed); }, Warning, "Server s2 has failed", "`kubectl consulcluster status demo --namespace ns`"),
     ];
     for (damage, severity, what, remedy) in rows {
         let mut cluster = Cluster::of(3);
@@ -148,6 +176,68 @@ fn each_problem_has_a_remedy() {
             found.is_sorted_by_key(|problem| problem.severity),
             "{found:?}"
         );
+    }
+}
+
+#[test]
+fn a_recovery_continues_with_the_highest_term_then_index_then_first_name() {
+    for (ends, wanted) in [
+        ([(2, 900), (3, 10), (2, 950)], "s2"),
+        ([(2, 900), (2, 10), (2, 950)], "s3"),
+        ([(0, 0), (2, 900), (2, 900)], "s2"),
+    ] {
+        let cluster = Cluster::with_survivors(ends);
+        assert_eq!(cluster.survivor().as_deref(), Some(wanted));
+        let [problem] = &cluster.problems()[..] else {
+            panic!("{:?}", cluster.problems());
+        };
+        let commands = problem.steps.iter().filter(|step| !step.command.is_empty());
+        let commands: Vec<_> = commands.map(|step| (&*step.node, &*step.command)).collect();
+        assert_eq!(commands, [(wanted, "agent operator raft recover")]);
+    }
+}
+
+#[test]
+fn a_quorum_that_lacks_committed_entries_can_be_recovered() {
+    let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+    cluster.servers.truncate(5);
+    assert_eq!(cluster.survivor(), None);
+    let (what, remedy, kind) = ("It is behind.".to_owned(), "", ObstacleKind::Behind);
+    cluster.observed.obstacle = Some(Obstacle { what, remedy, kind });
+    assert_eq!(cluster.survivor().as_deref(), Some("s1"));
+    assert!(cluster.problems()[0].what.ends_with("It is behind."));
+}
+
+#[test]
+fn no_recovery_is_offered_that_could_lose_more_or_make_a_second_cluster() {
+    let changes: [fn(&mut Cluster); 5] = [
+        // A server is alive, and its log is unknown.
+        |c| c.observed.statuses.truncate(2),
+        |c| c.observed.statuses[2].has_leader = true,
+        // Gossip is wrong about a server.
+        |c| {
+            let id = c.servers[3].id;
+            c.observed.statuses.push(ServerStatus {
+                id,
+                ..c.observed.statuses[0]
+            });
+        },
+        |c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)),
+        |c| {
+            let (what, remedy) = ("Blocked.".to_owned(), "Open it.");
+            c.observed.obstacle = Some(Obstacle {
+                what,
+                remedy,
+                kind: ObstacleKind::Local,
+            });
+        },
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+        change(&mut cluster);
+        assert_eq!(cluster.survivor(), None, "change {at}");
+        let found = format!("{:?}", cluster.problems());
+        assert!(!found.contains("raft recover"), "change {at}: {found}");
     }
 }
 

@@ -1,0 +1,119 @@
+//! `agent operator raft set-aside`.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Parser;
+use tokio::time::{Instant, sleep};
+
+use super::server_directory::{self, ServerDirectory};
+use crate::cli::api::ApiFlags;
+use crate::cli::status::{self, Diagnosis};
+use crate::cli::{CommandResult, Failure, Io, flags};
+use crate::daemon::lock_data_dir;
+use crate::data_dir;
+use agent_client::Client;
+use agent_env::Env;
+use agent_types::diagnosis::Kind;
+
+/// Longest wait for the exit of an agent that has left.
+const EXIT_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Interval of attempts to lock the directory. Shorter than the 100 ms after which systemd restarts a service.
+const LOCK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Moves the Raft data of a server aside, so that it joins as a new server at its next start. Run it on the server's
+/// machine. A running server leaves first, which needs operator:read and agent:write. Nothing is deleted.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Name of the running server, as a confirmation
+    #[arg(long)]
+    node: Option<String>,
+    /// Data directory of the server. Without -node, the server must be stopped [default: the one that the agent reports]
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
+    /// Proceed although the cluster has no leader, and may need this data for a recovery
+    #[arg(long)]
+    force: Option<bool>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = flags::parse("operator raft set-aside", args)?;
+    let (directory, wait) = match (&flags.node, &flags.data_dir) {
+        (Some(node), _) => {
+            let client = flags.api.client(io)?;
+            (stop(&client, node, &flags).await?, EXIT_TIME_MAX)
+        }
+        (None, Some(directory)) => (directory.clone(), Duration::ZERO),
+        (None, None) => {
+            let text = "Give -node=NAME for a server that is running, or -data-dir=DIR for one that is stopped.";
+            return Err(Failure::Usage(text.to_owned()));
+        }
+    };
+    let shown = directory.display();
+    if !data_dir::has_raft(&directory) {
+        return Err(Failure::Message(format!(
+            "{shown} has no Raft data: nothing was moved"
+        )));
+    }
+    let _lock = lock(&directory, Instant::now() + wait).await?;
+    let aside = directory.join(format!("raft.aside-{}", Env::real().clock.unix_ms()));
+    let moved = fs::rename(directory.join("raft"), &aside);
+    let moved = moved.and_then(|()| File::open(&directory)?.sync_all());
+    moved.map_err(Failure::because(&format!(
+        "Error moving the Raft data in {shown}"
+    )))?;
+    writeln!(
+        io.out,
+        "Moved the Raft data to {}.\n\nNext: start the agent without -bootstrap, and join it to the cluster.",
+        aside.display()
+    )?;
+    Ok(0)
+}
+
+/// Makes the server leave, and returns its data directory.
+async fn stop(client: &Client, wanted: &str, flags: &Flags) -> Result<PathBuf, Failure> {
+    let found = server_directory::find(client, flags.data_dir.as_deref()).await?;
+    let ServerDirectory { node, path } = found;
+    if node != wanted {
+        let text = format!("This agent is {node}, not {wanted}: run the command on {wanted}");
+        return Err(Failure::Message(text));
+    }
+    if !flags::on(flags.force) && may_be_needed(&status::fetch(client, None).await?.0) {
+        return Err(Failure::Message(format!(
+            "The cluster of {node} has no leader, and may need this data for a recovery. Run 'agent status', or add -force."
+        )));
+    }
+    // Before the server stops for nothing.
+    rustix::fs::access(&path, rustix::fs::Access::WRITE_OK).map_err(|error| {
+        let path = path.display();
+        Failure::Message(format!(
+            "Cannot write to {path}: {error}. Run this command as the agent's user or as root."
+        ))
+    })?;
+    client
+        .leave()
+        .await
+        .map_err(Failure::because("Error leaving"))?;
+    Ok(path)
+}
+
+/// Whether the server waits for its cluster, and has not been refused by it.
+fn may_be_needed(diagnosis: &Diagnosis) -> bool {
+    let mut problems = diagnosis.problems.iter();
+    let is_refused = problems.any(|problem| problem.kind == Kind::DivergedHistory);
+    diagnosis.leader.is_empty() && diagnosis.voters > 0 && !is_refused
+}
+
+async fn lock(directory: &Path, deadline: Instant) -> Result<File, Failure> {
+    loop {
+        match lock_data_dir(directory, "stop it, or add -node=NAME") {
+            Err(_) if Instant::now() < deadline => sleep(LOCK_INTERVAL).await,
+            result => return result.map_err(crate::cli::agent::startup_failure),
+        }
+    }
+}

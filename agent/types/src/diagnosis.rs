@@ -1,0 +1,342 @@
+//! What an agent finds wrong with its cluster, and the remedies. Pure.
+//!
+//! Agents answer `GET /v1/internal/ui/cluster` with these. The web interface, `agent status` and the operator's status
+//! commands all show the same.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use serde::{Deserialize, Serialize};
+
+use super::escape;
+
+/// Path at which an agent answers with its diagnosis.
+pub const PATH: &str = "/v1/internal/ui/cluster";
+
+/// How urgent a problem is, the worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// The cluster or this agent does not work.
+    Critical,
+    /// They work, but something needs attention.
+    Warning,
+}
+
+/// What a problem is about. Scripts match these names.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Kind {
+    /// The agent reaches no server that belongs to a cluster.
+    NoServers,
+    /// A quorum is alive, but this agent knows no leader.
+    NoLeader,
+    /// Too few voters are alive to elect a leader.
+    QuorumLost,
+    /// This server lacks disk space, file descriptors, memory or threads.
+    Shortage,
+    /// Two servers have committed different entries.
+    DivergedHistory,
+    /// The state of a server differs from that of the others.
+    StateMismatch,
+    /// Two processes have one node ID.
+    DuplicateIdentity,
+    /// An agent of another cluster was refused.
+    ForeignCluster,
+    /// A Raft peer has failed, or is not a gossip member.
+    ServerDown,
+    /// A Raft peer is alive, but not healthy.
+    ServerUnhealthy,
+    /// The failure tolerance is 0.
+    NoFailureTolerance,
+    /// The number of voters is even.
+    EvenVoters,
+    /// A server still runs with `-bootstrap`.
+    BootstrapFlag,
+    /// The servers run different releases.
+    MixedReleases,
+    /// A TLS certificate of this agent expires soon, or has expired.
+    CertificateExpiry,
+    /// The same for the root certificate of the service mesh.
+    MeshRootExpiry,
+    /// Members other than Raft peers have failed.
+    FailedMembers,
+    /// Nodes have a critical node check.
+    CriticalNodes,
+    /// Services have a critical instance.
+    CriticalServices,
+    /// A kind of another release.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+impl Kind {
+    /// Whether the remedy starts, stops or configures agents. Where an operator does that, nobody else should.
+    pub fn changes_agents(self) -> bool {
+        !matches!(
+            self,
+            Self::Shortage
+                | Self::DuplicateIdentity
+                | Self::ForeignCluster
+                | Self::MeshRootExpiry
+                | Self::FailedMembers
+                | Self::CriticalNodes
+                | Self::CriticalServices
+        )
+    }
+}
+
+/// One step of a remedy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Step {
+    /// What to do, and when. Backticks mark code.
+    pub text: String,
+    /// A command line for a POSIX shell; empty if the step has none.
+    pub command: String,
+    /// If the command is `agent`: its sub-command, after which flags for the connection belong.
+    pub verb: String,
+    /// The node on whose machine the command must run; empty if it only needs the API of the agent that has answered.
+    pub node: String,
+}
+
+impl Step {
+    /// A step without a command.
+    pub fn manual(text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            ..Self::default()
+        }
+    }
+
+    /// A step that runs `agent VERB ARGUMENTS`.
+    pub fn agent(text: impl Into<String>, verb: &str, arguments: &[&str]) -> Self {
+        let mut command = format!("agent {verb}");
+        command.extend(arguments.iter().map(|word| format!(" {}", quote(word))));
+        Self {
+            command,
+            verb: verb.to_owned(),
+            ..Self::manual(text)
+        }
+    }
+
+    /// A step that runs any command line.
+    pub fn shell(text: impl Into<String>, command: String) -> Self {
+        Self {
+            command,
+            ..Self::manual(text)
+        }
+    }
+
+    /// The same on the machine of a node.
+    #[must_use]
+    pub fn on(self, node: &str) -> Self {
+        let node = node.to_owned();
+        Self { node, ..self }
+    }
+
+    /// Makes a command of `agent` run as `program`, with further flags.
+    pub fn connect(&mut self, program: &str, flags: &[String]) {
+        let verb = &self.verb;
+        let arguments = self.command.strip_prefix(&format!("agent {verb}"));
+        if let Some(arguments) = arguments.filter(|_| !verb.is_empty()) {
+            let flags = flags.iter().map(|flag| format!(" {}", quote(flag)));
+            self.command = format!("{program} {verb}{}{arguments}", flags.collect::<String>());
+        }
+    }
+}
+
+/// A problem, with its remedy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Problem {
+    /// What it is about.
+    #[serde(default)]
+    pub kind: Kind,
+    /// How urgent it is.
+    pub severity: Severity,
+    /// What was found, in whole sentences.
+    pub what: String,
+    /// The steps as one text. Agents of 0.2.0 have only this.
+    pub remedy: String,
+    /// What to do, in order.
+    #[serde(default)]
+    pub steps: Vec<Step>,
+}
+
+impl Problem {
+    /// A problem with these steps.
+    pub fn new(kind: Kind, severity: Severity, what: impl Into<String>, steps: Vec<Step>) -> Self {
+        let mut problem = Self {
+            kind,
+            severity,
+            what: what.into(),
+            remedy: String::new(),
+            steps: Vec::new(),
+        };
+        problem.set_steps(steps);
+        problem
+    }
+
+    /// Replaces the remedy.
+    pub fn set_steps(&mut self, steps: Vec<Step>) {
+        let texts = steps.iter().map(|step| match step.command.as_str() {
+            "" => step.text.clone(),
+            command => format!("{} `{command}`", step.text),
+        });
+        self.remedy = texts.collect::<Vec<_>>().join(" ");
+        self.steps = steps;
+    }
+
+    /// Applies [`Step::connect`] to the steps that `applies` selects.
+    pub fn connect(&mut self, program: &str, flags: &[String], applies: impl Fn(&Step) -> bool) {
+        let mut steps = self.steps.clone();
+        for step in steps.iter_mut().filter(|step| applies(step)) {
+            step.connect(program, flags);
+        }
+        if !steps.is_empty() {
+            self.set_steps(steps);
+        }
+    }
+}
+
+/// Numbers of services or nodes by health.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct HealthCounts {
+    /// All of them.
+    pub total: usize,
+    /// Those whose checks all pass.
+    pub passing: usize,
+    /// Those whose worst check is a warning.
+    pub warning: usize,
+    /// Those with a critical check.
+    pub critical: usize,
+}
+
+impl std::fmt::Display for HealthCounts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (total, passing) = (self.total, self.passing);
+        let (warning, critical) = (self.warning, self.critical);
+        write!(
+            f,
+            "{total}: {passing} passing, {warning} warning, {critical} critical"
+        )
+    }
+}
+
+/// The health of the catalog, as far as a token may read it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CatalogHealth {
+    /// Services by their worst instance, with the checks of its node and of sidecar proxies.
+    pub services: HealthCounts,
+    /// Nodes by their node checks.
+    pub nodes: HealthCounts,
+    /// Whether the server that has counted has no leader.
+    pub stale: bool,
+    /// Whether the token lacks `service:read` or `node:read` for some names.
+    #[serde(rename = "FilteredByACLs")]
+    pub filtered_by_acls: bool,
+}
+
+impl CatalogHealth {
+    /// The lines `services` and `nodes` of a status.
+    pub fn lines(&self) -> [(&'static str, String); 2] {
+        let line = |counts: HealthCounts, resource: &str| {
+            let mut text = counts.to_string();
+            if self.stale {
+                text.push_str(" (stale)");
+            }
+            if self.filtered_by_acls {
+                // Writing to a string cannot fail.
+                let _ = write!(text, " (only those with {resource}:read)");
+            }
+            text
+        };
+        [
+            ("services", line(self.services, "service")),
+            ("nodes", line(self.nodes, "node")),
+        ]
+    }
+}
+
+/// The server with which a cluster that has lost its quorum can go on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Survivor {
+    /// Node name.
+    pub name: String,
+    /// Node ID.
+    #[serde(rename = "ID")]
+    pub id: uuid::Uuid,
+    /// Address of its server port.
+    pub address: std::net::SocketAddr,
+    /// Term of its last log entry.
+    pub last_term: u64,
+    /// Index of its last log entry.
+    pub last_index: u64,
+}
+
+/// Formats problems for a terminal, each after an empty line. A command stands alone on its line.
+pub fn print(problems: &[Problem]) -> String {
+    let mut text = String::new();
+    // Writing to a string cannot fail.
+    for problem in problems {
+        let severity = match problem.severity {
+            Severity::Critical => "CRITICAL",
+            Severity::Warning => "WARNING",
+        };
+        let _ = writeln!(text, "\n{severity}: {}", escape::line(&problem.what));
+        if problem.steps.is_empty() {
+            let _ = writeln!(text, "  {}", escape::line(&problem.remedy));
+        }
+        for (step, number) in problem.steps.iter().zip(1..) {
+            let _ = match problem.steps.len() {
+                1 => writeln!(text, "  {}", escape::line(&step.text)),
+                _ => writeln!(text, "  {number}. {}", escape::line(&step.text)),
+            };
+            if !step.command.is_empty() {
+                let _ = writeln!(text, "       {}", escape::line(&step.command));
+            }
+        }
+    }
+    text
+}
+
+/// Quotes a word for a POSIX shell, unless it needs no quotes.
+pub fn quote(word: &str) -> Cow<'_, str> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=./:,@+".contains(c);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => Cow::Borrowed(word),
+        false => Cow::Owned(format!("'{}'", word.replace('\'', r"'\''"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_stays_one_argument() {
+        let mut step = Step::agent("Do:", "force-leave", &["a b; it's $(x)"]);
+        step.connect("/bin/agent", &["-http-addr=[::1]:8500".to_owned()]);
+        assert_eq!(
+            step.command,
+            r"/bin/agent force-leave '-http-addr=[::1]:8500' 'a b; it'\''s $(x)'"
+        );
+    }
+
+    #[test]
+    fn problems_of_other_releases_are_read_and_printed() {
+        let older = r#"{"Severity": "warning", "What": "Old.", "Remedy": "Do \u001b[2J."}"#;
+        let newer = r#"{"Kind": "new", "Severity": "critical", "What": "New.", "Remedy": "",
+            "Steps": [{"Text": "First."}, {"Text": "Then:", "Command": "true", "More": 1}]}"#;
+        let problems: Vec<Problem> = serde_json::from_str(&format!("[{newer}, {older}]")).unwrap();
+        assert_eq!(
+            print(&problems),
+            "\nCRITICAL: New.\n  1. First.\n  2. Then:\n       true\n\nWARNING: Old.\n  Do \\u{1b}[2J.\n"
+        );
+    }
+}

@@ -1,0 +1,151 @@
+//! Alarms about other clusters, copies and damaged data.
+
+use tests::{Cluster, SERVERS, Signal, copy_data, eventually};
+
+use super::{servers, shell, status, wait_for_kinds, wait_for_problem};
+use crate::storage::state_check::tamper;
+
+/// Waits until no problem is left. These alarms outlast their cause by a minute.
+fn wait_until_healthy(cluster: &Cluster, asked: &str) {
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(300);
+    loop {
+        let status = status(cluster, asked).expect("a status");
+        if status["Problems"][0].is_null() {
+            return;
+        }
+        assert!(std::time::Instant::now() < deadline, "{status:#}");
+        std::thread::sleep(std::time::Duration::from_secs(1));
+    }
+}
+
+#[test]
+fn a_stray_bootstrap_server_joins_the_cluster() {
+    let mut cluster = servers(&["A", "B"]);
+    for number in 0..30 {
+        cluster["A"].put("/v1/kv/kept", &number.to_string());
+    }
+    cluster["C"].start(&["-server", "-bootstrap"]);
+    cluster["C"].wait_for_leader();
+    cluster["C"].cli(&["join", &cluster.address("A")]).failure();
+
+    let remedy = wait_for_problem(&cluster, "A", "foreign-cluster", "set-aside -node=C");
+    let refusal = shell(&cluster, "B", remedy.field(3, "Command")).failure();
+    assert!(refusal.contains("This agent is B, not C"), "{refusal}");
+    let offline = format!(
+        "agent operator raft set-aside -data-dir={}",
+        cluster["B"].data.display()
+    );
+    assert!(
+        shell(&cluster, "", &offline)
+            .failure()
+            .contains("is in use")
+    );
+
+    remedy.says(2, "Remove `bootstrap`");
+    remedy.run(&cluster, 3).success();
+    cluster["C"].wait_for_exit();
+    remedy.says(4, "Start the agent on C again");
+    cluster["C"].start(&["-server"]);
+    cluster["C"].wait_until_up();
+    remedy.run(&cluster, 5).success();
+    cluster.wait_for_voters(&SERVERS);
+    wait_for_kinds(&cluster, "A", &[]);
+    assert_eq!(cluster["C"].value("kept", "stale").as_deref(), Some("29"));
+}
+
+#[test]
+fn a_client_without_servers_moves_to_another_cluster() {
+    let mut cluster = servers(&["A"]);
+    cluster["B"].start(&["-server", "-bootstrap"]);
+    cluster["B"].wait_for_leader();
+    let b = cluster.address("B");
+    cluster["D"].start(&["-retry-join", &b]);
+    cluster["D"].wait_for_leader();
+    cluster["B"].kill();
+    wait_for_problem(&cluster, "D", "no-servers", "no server with data");
+    cluster["D"].cli(&["join", &cluster.address("A")]).failure();
+
+    let remedy = wait_for_problem(&cluster, "A", "foreign-cluster", "To move D");
+    remedy.run(&cluster, 2).success();
+    cluster["D"].wait_for_exit();
+    cluster["D"].start(&[]);
+    cluster["D"].wait_until_up();
+    remedy.run(&cluster, 4).success();
+    wait_for_kinds(&cluster, "A", &[]);
+}
+
+#[test]
+fn a_server_with_another_state_gets_that_of_the_leader() {
+    let mut cluster = Cluster::formed();
+    cluster["A"].kill();
+    tamper(&cluster["A"].data);
+    let b = cluster.address("B");
+    cluster["A"].start(&["-server", "-retry-join", &b]);
+    let remedy = wait_for_problem(&cluster, "B", "state-mismatch", "set-aside -node=A");
+    remedy.run(&cluster, 1).success();
+    cluster["A"].wait_for_exit();
+    cluster["A"].start(&["-server", "-retry-join", &b]);
+    cluster.wait_for_voters(&SERVERS);
+    wait_for_kinds(&cluster, "B", &[]);
+    assert_eq!(cluster["A"].value("forged", "stale"), None);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_server_with_another_history_gets_that_of_the_leader() {
+    let mut cluster = servers(&SERVERS);
+    cluster.wait_until_equal(&SERVERS);
+    cluster["A"].kill();
+    cluster.leader_among(&["B", "C"]);
+    for value in ["1", "2"] {
+        cluster["B"].put("/v1/kv/given-up", value);
+    }
+    cluster.wait_until_equal(&["B", "C"]);
+    for name in ["B", "C"] {
+        cluster[name].kill();
+    }
+    cluster["A"].start(&["-server"]);
+    eventually("A is recovered", || {
+        let output = shell(&cluster, "A", "agent operator raft recover");
+        (output.code == Some(0)).then_some(()).ok_or(output.stderr)
+    });
+    cluster["A"].kill();
+    cluster["A"].start(&["-server"]);
+    cluster["A"].wait_for_leader();
+    let a = cluster.address("A");
+    cluster["B"].start(&["-server", "-retry-join", &a]);
+
+    let remedy = wait_for_problem(&cluster, "B", "diverged-history", "-node=B");
+    remedy.run(&cluster, 1).success();
+    cluster["B"].wait_for_exit();
+    cluster["B"].start(&["-server", "-retry-join", &a]);
+    // The remedy that a recovery prints for a lost server.
+    let offline = format!(
+        "agent operator raft set-aside -data-dir={}",
+        cluster["C"].data.display()
+    );
+    shell(&cluster, "", &offline).success();
+    cluster["C"].start(&["-server", "-retry-join", &a]);
+    cluster.wait_for_voters(&SERVERS);
+    wait_until_healthy(&cluster, "A");
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn the_copy_of_a_client_is_stopped() {
+    let mut cluster = servers(&["A"]);
+    let a = cluster.address("A");
+    cluster["D"].start(&["-retry-join", &a]);
+    cluster["D"].wait_for_leader();
+    cluster["D"].signal(Signal::STOP);
+    std::fs::create_dir(&cluster["E"].data).unwrap();
+    copy_data(
+        &cluster["D"].data.join("node-id"),
+        &cluster["E"].data.join("node-id"),
+    );
+    cluster["D"].signal(Signal::CONT);
+    cluster["E"].start(&["-retry-join", &a]);
+    wait_for_problem(&cluster, "A", "duplicate-identity", "'E'").says(1, "stop the copy");
+    cluster["E"].kill();
+    wait_until_healthy(&cluster, "A");
+}

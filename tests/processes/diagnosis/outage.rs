@@ -1,0 +1,151 @@
+//! Problems of a cluster without a leader.
+
+use tests::{Cluster, SERVERS, SmallDisk, eventually};
+
+use super::{servers, shell, status, wait_for_kinds, wait_for_problem};
+
+const RECOVER: &str = "agent operator raft recover";
+
+#[test]
+fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
+    let all = ["A", "B", "C", "D", "E"];
+    let mut cluster = servers(&all);
+    let refusal = shell(&cluster, "A", RECOVER).failure();
+    assert!(refusal.contains("needs no recovery"), "{refusal}");
+    cluster.wait_until_equal(&all);
+    cluster["A"].kill();
+    cluster.leader_among(&all[1..]);
+    cluster["B"].put("/v1/kv/late", "1");
+    cluster.wait_until_equal(&all[1..]);
+    // All at once: a new leader would give the write to A.
+    for name in ["C", "D", "E"] {
+        cluster[name].kill();
+    }
+    eventually("B knows no leader", || match cluster["B"].leader() {
+        Ok(leader) if !leader.is_empty() => Err(leader),
+        _ => Ok(()),
+    });
+    let b = cluster.address("B");
+    cluster["A"].start(&["-server", "-retry-join", &b]);
+
+    let remedy = wait_for_problem(&cluster, "B", "quorum-lost", "2 of 5 voters alive");
+    assert_eq!(remedy.screen.code, Some(2));
+    let screen = &remedy.screen.stdout;
+    assert!(
+        !screen.contains("force-leave") && !screen.contains("remove-peer"),
+        "{screen}"
+    );
+    assert!(screen.contains("(stale)"), "{screen}");
+    assert!(
+        status(&cluster, "B").unwrap()["Servers"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|server| {
+                server["LastIndex"].is_null() != (server["Name"] == "A" || server["Name"] == "B")
+            })
+    );
+    let refusal = eventually("A compares the logs", || {
+        let said = shell(&cluster, "A", RECOVER).failure();
+        if said.contains("run this command on B") {
+            Ok(said)
+        } else {
+            Err(said)
+        }
+    });
+    assert!(
+        !cluster["A"].data.join("raft/peers.json").exists(),
+        "{refusal}"
+    );
+    let refusal = shell(&cluster, "B", "agent operator raft set-aside -node=B").failure();
+    assert!(refusal.contains("may need this data"), "{refusal}");
+
+    remedy.run(&cluster, 2).success();
+    remedy.says(3, "restart the agent on B");
+    cluster["B"].kill();
+    cluster["B"].start(&["-server"]);
+    cluster.wait_for_voters(&["A", "B"]);
+    assert_eq!(
+        cluster["A"].value("late", "consistent").as_deref(),
+        Some("1")
+    );
+}
+
+#[test]
+fn a_quorum_that_returns_makes_the_recovery_void() {
+    // A leads, and keeps that role without a quorum.
+    let mut cluster = Cluster::bootstrapped();
+    cluster.wait_until_equal(&SERVERS);
+    let a = cluster.address("A");
+    cluster["D"].start(&["-retry-join", &a]);
+    cluster["D"].wait_for_leader();
+    for name in ["B", "C"] {
+        cluster[name].kill();
+    }
+    wait_for_problem(&cluster, "A", "quorum-lost", "recover on A");
+    // A client knows as much as a server.
+    let remedy = wait_for_problem(&cluster, "D", "quorum-lost", "recover on A");
+    remedy.run(&cluster, 2).success();
+    let peers = cluster["A"].data.join("raft/peers.json");
+    let written = std::fs::read(&peers).unwrap();
+
+    remedy.says(1, &format!("Start B ({}), C", cluster.address("B")));
+    for name in ["B", "C"] {
+        cluster[name].start(&["-server", "-retry-join", &a]);
+    }
+    wait_for_kinds(&cluster, "D", &["bootstrap-flag"]);
+    cluster["A"].wait_for_line("the quorum is back");
+    assert!(!peers.exists());
+    // As if A had been killed before it noticed.
+    cluster["A"].put("/v1/kv/later", "1");
+    cluster.wait_until_equal(&SERVERS);
+    cluster["A"].kill();
+    std::fs::write(&peers, written).unwrap();
+    cluster["A"].start(&["-server"]);
+    cluster["A"].wait_for_line("it was written for a log that ends at");
+    cluster.wait_for_voters(&SERVERS);
+}
+
+#[test]
+fn agents_without_a_cluster_say_what_they_wait_for() {
+    let mut cluster = Cluster::new();
+    cluster["D"].start(&[]);
+    wait_for_problem(&cluster, "D", "no-servers", "knows no server").says(1, "`agent join`");
+    cluster["A"].start(&["-server"]);
+    cluster["A"].wait_until_up();
+    cluster["D"].cli(&["join", &cluster.address("A")]).success();
+    let remedy = wait_for_problem(&cluster, "D", "no-servers", "no cluster yet: A");
+    remedy.says(1, "restart one server with `-bootstrap`");
+    cluster["A"].kill();
+    let d = cluster.address("D");
+    cluster["A"].start(&["-server", "-bootstrap", "-retry-join", &d]);
+    wait_for_kinds(&cluster, "D", &[]);
+
+    cluster["A"].kill();
+    wait_for_problem(&cluster, "D", "no-servers", "no server with data").says(1, "Start A again");
+    cluster["A"].start(&["-server", "-retry-join", &d]);
+    wait_for_kinds(&cluster, "D", &[]);
+}
+
+#[test]
+fn a_server_with_a_full_disk_is_unhealthy_until_there_is_space() {
+    let mut cluster = Cluster::new();
+    let disk = SmallDisk::mount(&cluster["C"].data, 64);
+    cluster.form();
+    disk.fill();
+    let value = "x".repeat(300_000);
+    eventually("the disk of C is full", || {
+        let _ = cluster["A"].http().put("/v1/kv/large", &value);
+        let said = cluster["C"].info("raft", "disk_full")?;
+        if said == "true" { Ok(()) } else { Err(said) }
+    });
+    let remedy = wait_for_problem(&cluster, "A", "server-unhealthy", "Server C");
+    let there = remedy.run(&cluster, 1);
+    assert!(
+        there.stdout.contains("On C, free up disk space"),
+        "{there:?}"
+    );
+    disk.free_space();
+    wait_for_kinds(&cluster, "C", &[]);
+    cluster["C"].kill();
+}

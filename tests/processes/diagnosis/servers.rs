@@ -1,0 +1,170 @@
+//! Problems of a cluster that has a leader.
+
+use tests::{Cluster, SERVERS, released_agent};
+
+use super::{put, servers, status, wait_for_kinds, wait_for_problem};
+
+#[test]
+fn failed_agents_are_removed_and_the_number_of_voters_is_corrected() {
+    let mut cluster = servers(&SERVERS);
+    let a = cluster.address("A");
+    // A name that a shell would take apart.
+    cluster["F"].start(&["-retry-join", &a, "-node", "web$(1)'x"]);
+    cluster["F"].wait_for_leader();
+    wait_for_kinds(&cluster, "A", &[]);
+    for name in ["C", "F"] {
+        cluster[name].kill();
+    }
+    wait_for_problem(&cluster, "A", "server-down", "Server C")
+        .run(&cluster, 2)
+        .success();
+    wait_for_problem(&cluster, "A", "failed-members", "web")
+        .run(&cluster, 2)
+        .success();
+    wait_for_kinds(&cluster, "A", &["no-failure-tolerance"]);
+
+    let remedy = wait_for_problem(&cluster, "A", "no-failure-tolerance", "one more server");
+    assert_eq!(remedy.screen.code, Some(3));
+    cluster["D"].start(&["-server", &remedy.retry_join(1)]);
+    wait_for_kinds(&cluster, "A", &[]);
+
+    cluster["E"].start(&["-server", "-retry-join", &a]);
+    wait_for_problem(&cluster, "A", "even-voters", "4 voters")
+        .run(&cluster, 2)
+        .success();
+    wait_for_kinds(&cluster, "A", &[]);
+}
+
+#[test]
+fn the_first_server_is_restarted_without_its_flag() {
+    let mut cluster = Cluster::bootstrapped();
+    let remedy = wait_for_problem(&cluster, "B", "bootstrap-flag", "agent leave");
+    remedy.run(&cluster, 1).success();
+    cluster["A"].wait_for_exit();
+    cluster["A"].start(&["-server", &remedy.retry_join(2)]);
+    cluster.wait_for_voters(&SERVERS);
+    wait_for_kinds(&cluster, "B", &[]);
+}
+
+#[test]
+fn an_upgrade_can_be_followed() {
+    let mut cluster = Cluster::new();
+    cluster["C"].set_program(&released_agent("0.2.0"));
+    cluster.form();
+    let own = env!("CARGO_PKG_VERSION");
+    let remedy = wait_for_problem(&cluster, "A", "mixed-releases", "0.2.0 or older on C");
+    assert!(
+        remedy.problem["Remedy"]
+            .as_str()
+            .unwrap()
+            .contains(&format!("Install {own} on C"))
+    );
+    let members = cluster["A"].cli(&["members"]).success();
+    let releases: Vec<_> = members
+        .lines()
+        .filter_map(|line| line.split(' ').next_back())
+        .collect();
+    assert_eq!(releases, ["Release", own, own, "-"]);
+    let older = cluster["C"].cli(&["status"]);
+    assert!(older.stdout.contains("consulcluster 0.2.0"), "{older:?}");
+
+    cluster["C"].kill();
+    cluster["C"].set_program(&tests::binary("agent"));
+    cluster["C"].start(&["-server"]);
+    wait_for_kinds(&cluster, "A", &[]);
+}
+
+#[test]
+fn services_and_nodes_are_counted_by_health_as_far_as_the_token_allows() {
+    let mut cluster = Cluster::new();
+    let acl = r#"-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = "root" } }"#;
+    cluster["A"].start(&["-server", "-bootstrap", acl]);
+    cluster["A"].wait_for_leader();
+    let register = |body: &str| cluster["A"].put("/v1/catalog/register?token=root", body);
+    let instance = |node: &str, service: &str, check: &str| {
+        register(&format!(
+            r#"{{"Node": "{node}", "Address": "10.0.0.1", "Service": {service}, "Checks": [{check}]}}"#
+        ));
+    };
+    let check = |id: &str, status: &str| {
+        format!(r#"{{"Name": "c{id}", "ServiceID": "{id}", "Status": "{status}"}}"#)
+    };
+    let proxy = r#"{"Service": "web-proxy", "Kind": "connect-proxy", "Port": 1, "Proxy": {"DestinationServiceName": "web"}}"#;
+    instance("n1", r#"{"Service": "web"}"#, &check("web", "warning"));
+    instance("n1", proxy, &check("web-proxy", "critical"));
+    instance("n1", r#"{"Service": "cache"}"#, &check("cache", "warning"));
+    instance("n2", r#"{"Service": "db"}"#, &check("", "critical"));
+
+    let refusal = cluster["A"].cli(&["status"]).failure();
+    assert!(refusal.contains("operator:read"), "{refusal}");
+    let members = cluster["A"].cli(&["members"]);
+    assert!(
+        members.code == Some(2) && members.stderr.contains("node:read"),
+        "{members:?}"
+    );
+    let shows = |token: &str, parts: &[&str]| {
+        tests::eventually("the counts are shown", || {
+            let screen = cluster["A"].cli(&["status", token]).stdout;
+            let is_right =
+                parts.iter().all(|part| screen.contains(part)) && !screen.contains("root");
+            if is_right { Ok(()) } else { Err(screen) }
+        });
+    };
+    shows(
+        "-token=root",
+        &[
+            "4: 1 passing, 1 warning, 2 critical",
+            "3: 2 passing, 0 warning, 1 critical",
+        ],
+    );
+    let rules = r#"operator = \"read\" service \"cache\" { policy = \"read\" } node \"n1\" { policy = \"read\" }"#;
+    put(
+        &cluster,
+        "/v1/acl/policy?token=root",
+        &format!(r#"{{"Name": "p", "Rules": "{rules}"}}"#),
+    );
+    let secret = "7b1ad1f0-0000-4000-8000-000000000001";
+    put(
+        &cluster,
+        "/v1/acl/token?token=root",
+        &format!(r#"{{"SecretID": "{secret}", "Policies": [{{"Name": "p"}}]}}"#),
+    );
+    shows(
+        &format!("-token={secret}"),
+        &["1: 0 passing, 1 warning, 0 critical (only those with service:read)"],
+    );
+
+    put(
+        &cluster,
+        "/v1/agent/token/default?token=root",
+        r#"{"Token": "root"}"#,
+    );
+    let listed = wait_for_problem(&cluster, "A", "critical-services", "2 of 4").run(&cluster, 1);
+    assert!(listed.success().contains("cweb-proxy"));
+    wait_for_problem(&cluster, "A", "critical-nodes", "1 of 3");
+    instance("n1", proxy, &check("web-proxy", "passing"));
+    instance("n2", r#"{"Service": "db"}"#, &check("", "passing"));
+    wait_for_kinds(&cluster, "A", &[]);
+    assert_eq!(
+        status(&cluster, "A").unwrap()["Catalog"]["Services"]["Warning"],
+        2
+    );
+    cluster["A"].cli(&["status"]).success();
+}
+
+#[test]
+fn a_peer_that_gossip_has_forgotten_is_removed() {
+    let mut cluster = servers(&SERVERS);
+    let a = cluster.address("A");
+    for name in SERVERS {
+        cluster[name].kill();
+    }
+    for name in ["A", "B"] {
+        std::fs::remove_dir_all(cluster[name].data.join("serf")).unwrap();
+        cluster[name].start(&["-server", "-retry-join", &a, "-retry-interval=1s"]);
+    }
+    let remedy = wait_for_problem(&cluster, "A", "server-down", "Server C is in the Raft");
+    remedy.run(&cluster, 2).success();
+    cluster.wait_for_voters(&["A", "B"]);
+    wait_for_kinds(&cluster, "A", &["no-failure-tolerance"]);
+}
