@@ -8,12 +8,11 @@ const BLOCK: &str = "config_entries";
 const KEY: &str = "bootstrap";
 
 /// Removes the config entries from a file's tree and returns them. They are no settings: each kind has its own fields,
-/// in either spelling. The other blocks that may be repeated, the sinks of the audit log, are joined.
+/// in either spelling.
 ///
 /// # Errors
 /// The first invalid entry, with its position.
 pub(super) fn extract(root: &mut Node) -> Result<Vec<ConfigEntry>, TreeError> {
-    super::audit::join_sink_blocks(root);
     let Value::Object(keys) = &mut root.value else {
         return Ok(Vec::new());
     };

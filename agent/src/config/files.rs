@@ -150,6 +150,7 @@ pub(super) fn parse(
     }
     .map_err(error)?;
     let found = keys::apply(&mut root).map_err(error)?;
+    super::audit::join_sink_blocks(&mut root);
     let config_entries = entries::extract(&mut root).map_err(error)?;
     let mut layer = Layer::deserialize(&root).map_err(|first| {
         let mut others = keys::unknown(&root, "");
