@@ -13,6 +13,9 @@ use tests::{Cluster, SERVERS};
 
 const MANAGEMENT_TOKEN: &str = "5c0b8a3c-5f0f-4a0e-9d7f-6d1b1f0c6e11";
 
+/// The page of the manual whose example of a filter is tested.
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/web-interface.md");
+
 /// A copy of the sources with the tools that they name, so that the tests leave nothing in the folder of the sources.
 static SOURCES: LazyLock<TempDir> = LazyLock::new(|| {
     let folder = tempfile::Builder::new()
@@ -87,6 +90,7 @@ fn browse(cluster: &Cluster, servers: &[&str], files: &[PathBuf]) {
         )
         .env("PIDS", list(&|name| cluster[name].pid().to_string()))
         .env("TOKEN", MANAGEMENT_TOKEN)
+        .env("MANUAL", MANUAL)
         .current_dir(SOURCES.path()));
 }
 

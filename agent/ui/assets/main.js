@@ -2,16 +2,19 @@
 
 import { Access } from "./components/access.js";
 import { frame } from "./components/frame.js";
-import { failure, heading, notice } from "./components/parts.js";
+import { button, failure, heading, notice } from "./components/parts.js";
 import { config } from "./lib/config.js";
+import { Leader } from "./lib/leader.js";
 import { Live } from "./lib/live.js";
 import { Context } from "./lib/page.js";
+import { forgetReload, reloadWhenAgentIsUp } from "./lib/reload.js";
 import { h, render } from "./lib/render.js";
+import { may } from "./lib/rights.js";
 import { address, find, isOtherPart } from "./lib/routes.js";
+import { applyScroll, persistScroll, restoreScroll, saveScroll } from "./lib/scroll.js";
 import { isEnded, onTokenChange } from "./lib/token.js";
 
-/** How often the agent is asked for the leader. */
-const LEADER_MS = 3_000;
+const DATACENTERS_MS = 60_000;
 const MESSAGE_MS = 6_000;
 /** The longest time that the page stands still for a click. */
 const PRESS_MS = 1_000;
@@ -41,10 +44,9 @@ let shownMessage = message;
 let messageTimer = 0;
 
 const always = new AbortController().signal;
-/** @type {Live<string>} */
-const leader = new Live("/v1/status/leader", { signal: always, changed: update, every: LEADER_MS });
+const leader = new Leader(update);
 /** @type {Live<string[]>} */
-const datacenters = new Live("/v1/catalog/datacenters", { signal: always, changed: update, every: 20 * LEADER_MS });
+const datacenters = new Live("/v1/catalog/datacenters", { signal: always, changed: update, every: DATACENTERS_MS });
 
 const access = new Access(update);
 
@@ -84,16 +86,18 @@ function show() {
     dc: place.dc,
     segments: place.segments,
     datacenters: datacenters.data ?? [],
-    isLost: leader.error?.status === 0,
-    hasLeader: leader.data !== "",
+    leader,
     access,
     opened,
     message,
     go,
   };
   shownMessage = message;
-  document.title = `${page.title()} · ${place.dc}`;
+  document.title = `${page.title()} · ${place.dc} · consulcluster`;
   render(document.body, frame(state, page.view()));
+  if (context) {
+    applyScroll();
+  }
 }
 
 /** Opens the page of the current address, or another part of the open page. */
@@ -111,8 +115,16 @@ async function open() {
   const { signal } = closing;
   isOpenedWithout = isEnded();
   place = next;
-  if (place.dc === "" || place.segments.length === 0) {
-    go(address(place.dc || config.LocalDatacenter, "overview"), true);
+  const dc = place.dc || config.LocalDatacenter;
+  leader.follow(dc);
+  if (place.segments.join("") === "") {
+    page = loading;
+    place = { ...place, dc };
+    update();
+    const start = await startPage(dc);
+    if (!signal.aborted) {
+      go(address(dc, start), true);
+    }
     return;
   }
   const opening = new Context(place, signal, update, go, say);
@@ -124,6 +136,14 @@ async function open() {
     show();
     document.querySelector("h1")?.focus({ preventScroll: true });
   }
+}
+
+/**
+ * The overview if it can be shown, otherwise the services.
+ * @param {string} dc
+ */
+async function startPage(dc) {
+  return dc === config.LocalDatacenter && (await may("operator", "read")) ? "overview" : "services";
 }
 
 /**
@@ -140,12 +160,29 @@ async function load(context) {
   if (!config.ACLsEnabled && ["acls", "login"].includes(place.segments[0] ?? "")) {
     return { title: () => "Access control", view: aclsAreOff };
   }
+  const module = await place.route.load().catch(() => undefined);
+  if (!module) {
+    reloadWhenAgentIsUp(context.signal);
+    return { title: () => "Not loaded", view: notLoaded };
+  }
+  forgetReload();
   try {
-    const module = await place.route.load();
     return module.default(context);
   } catch (error) {
     return { title: () => "Error", view: () => [heading("Error"), failure(error)] };
   }
+}
+
+function notLoaded() {
+  return [
+    heading("Not loaded"),
+    h(
+      "p",
+      null,
+      "The scripts of this page could not be loaded. If the agent is down, the page reloads when it is back.",
+    ),
+    button("Reload", { onclick: () => location.reload() }),
+  ];
 }
 
 function aclsAreOff() {
@@ -153,8 +190,8 @@ function aclsAreOff() {
     heading("Access control"),
     notice(
       "info",
-      h("p", null, "ACLs are off: everybody who reaches an agent may do everything, and there are no tokens."),
-      h("p", null, "To turn them on, set ", h("code", null, "acl { enabled = true }"), " on each agent."),
+      h("p", null, "ACLs are disabled: anyone who can reach an agent has full access."),
+      h("p", null, "To enable them, set ", h("code", null, "acl { enabled = true }"), " on each agent."),
     ),
   ];
 }
@@ -167,6 +204,7 @@ function go(target, replace = false) {
   if (replace) {
     history.replaceState({ position }, "", target);
   } else if (mayLeave()) {
+    saveScroll(position);
     position += 1;
     history.pushState({ position }, "", target);
     if (!isOtherPart(place, find(location.pathname))) {
@@ -191,7 +229,9 @@ function moved({ state }) {
     history.replaceState({ position }, "");
   } else if (state.position !== position) {
     if (mayLeave()) {
+      saveScroll(position);
       position = state.position;
+      restoreScroll(position);
       open();
     } else {
       history.go(position - state.position);
@@ -248,5 +288,12 @@ onTokenChange((isRenewal) => {
     open();
   }
 });
+addEventListener("pagehide", () => {
+  saveScroll(position);
+  persistScroll();
+});
+if (history.state) {
+  restoreScroll(position);
+}
 history.replaceState({ position }, "");
 open();

@@ -21,7 +21,7 @@ test("an auth method for JWT is created, changed and deleted", async (context) =
   const create = page.getByRole("button", { name: "Create auth method" });
   await config.fill("{");
   await create.click();
-  await page.getByText("This is not JSON").waitFor();
+  await page.getByText("Invalid JSON").waitFor();
   await config.fill('{"a": 1}');
   await create.click();
   await page.getByText("exactly one of 'JWTValidationPubKeys'").waitFor();
@@ -29,17 +29,17 @@ test("an auth method for JWT is created, changed and deleted", async (context) =
   await assertAccessible(page);
   const given = settings();
   await config.fill(JSON.stringify(given));
-  await page.getByLabel("Tokens expire after").fill("10s");
+  await page.getByLabel("Maximum token TTL").fill("10s");
   await create.click();
   await page.locator("#method-ttl-error").waitFor();
-  await page.getByLabel("Tokens expire after").fill("8h");
+  await page.getByLabel("Maximum token TTL").fill("8h");
   await create.click();
   await page.getByRole("heading", { level: 1, name }).waitFor();
 
   await page.getByLabel("Description").fill("<i>people</i>");
   await page.getByLabel("all datacenters").check();
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("is saved.").waitFor();
+  await page.getByText("Saved the").waitFor();
   const saved = await api("GET", `/v1/acl/auth-method/${name}`, undefined, asManager);
   assert.deepEqual(saved.Config, given);
   assert.equal(saved.Description, "<i>people</i>");
@@ -71,14 +71,14 @@ test("binding rules are added, changed and deleted", async (context) => {
   const page = await openLoggedIn(context, `dc1/acls/auth-methods/${name}`);
   await page.getByRole("button", { name: "Add a binding rule" }).click();
   const dialog = page.getByRole("dialog");
-  await dialog.getByLabel("Gives").selectOption("Templated policy");
+  await dialog.getByLabel("Binds to").selectOption("Templated policy");
   await dialog.getByLabel("Name", { exact: true }).fill("builtin/service");
-  await dialog.getByLabel("Name for the template").fill(`\${value.name}`);
-  await dialog.getByLabel("To whom").fill("value.name ===");
+  await dialog.getByLabel("Template variable").fill(`\${value.name}`);
+  await dialog.getByLabel("Selector").fill("value.name ===");
   await dialog.getByRole("button", { name: "Save" }).click();
   await page.locator("#rule-selector-error").waitFor();
   await assertAccessible(page);
-  await dialog.getByLabel("To whom").fill('value.name != "bob"');
+  await dialog.getByLabel("Selector").fill('value.name != "bob"');
   await dialog.getByRole("button", { name: "Save" }).click();
   await dialog.waitFor({ state: "detached" });
   const rules = () => api("GET", `/v1/acl/binding-rules?authmethod=${name}`, undefined, asManager);

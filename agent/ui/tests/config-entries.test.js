@@ -61,7 +61,7 @@ test("an entry is created in the form, changed as JSON, and deleted", async (con
   await page.getByRole("link", { name: "service-defaults" }).click();
   await page.getByRole("combobox", { name: "Name" }).fill("ct-shop");
   await page.getByRole("combobox", { name: "Protocol" }).selectOption("HTTP/2");
-  await page.getByRole("textbox", { name: "Connections at most" }).fill("25");
+  await page.getByRole("textbox", { name: "Maximum inbound connections" }).fill("25");
   await page.getByRole("textbox", { name: "Metadata" }).fill("owner = shop\nurl = https://example.com/?a=b");
   await assertAccessible(page);
   await page.getByRole("button", { name: "Create config entry" }).click();
@@ -79,9 +79,9 @@ test("an entry is created in the form, changed as JSON, and deleted", async (con
   await json.fill(JSON.stringify({ ...entry, ExternalSNI: "shop.example.com" }));
   await assertAccessible(page);
   await page.getByRole("button", { name: "Form", exact: true }).click();
-  await waitForValue(page.getByRole("textbox", { name: "TLS server name" }), "shop.example.com");
+  await waitForValue(page.getByRole("textbox", { name: "External SNI" }), "shop.example.com");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The config entry is saved.").waitFor();
+  await page.getByText("Saved the config entry.").waitFor();
   assert.equal((await read("service-defaults", "ct-shop")).ExternalSNI, "shop.example.com");
 
   await page.getByRole("button", { name: "Delete", exact: true }).click();
@@ -116,9 +116,9 @@ test("the form keeps the fields that it does not show", async (context) => {
     .getByRole("group", { name: "subset 4" })
     .getByRole("textbox", { name: "Filter" })
     .fill('"a" in Service.Tags');
-  await page.getByRole("textbox", { name: "Timeout for connecting" }).fill("10s");
+  await page.getByRole("textbox", { name: "Connect timeout" }).fill("10s");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The config entry is saved.").waitFor();
+  await page.getByText("Saved the config entry.").waitFor();
   assert.deepEqual(await read("service-resolver", "ct-keeps"), {
     ...entry,
     Subsets: { ...entry.Subsets, "2nd": { Filter: '"a" in Service.Tags' } },
@@ -147,7 +147,7 @@ test("nobody overwrites what a colleague has saved meanwhile", async (context) =
   const entry = { Kind: "service-defaults", Name: "ct-both", Protocol: "http" };
   await put({ ...entry, ExternalSNI: "first.example.com" });
   const page = await open(context, "dc1/config/service-defaults/ct-both");
-  const name = page.getByRole("textbox", { name: "TLS server name" });
+  const name = page.getByRole("textbox", { name: "External SNI" });
   await waitForValue(name, "first.example.com");
   // From the next change on, the page does not learn of changes until the test lets it.
   const release = await hold(page, /\/v1\/config\/.*index=/);
@@ -157,12 +157,12 @@ test("nobody overwrites what a colleague has saved meanwhile", async (context) =
 
   await name.fill("mine.example.com");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("Nothing is saved, because somebody else has changed this entry meanwhile.").waitFor();
+  await page.getByText("Not saved: someone else has changed this entry.").waitFor();
   assert.equal((await read("service-defaults", "ct-both")).ExternalSNI, "theirs.example.com");
 
   release();
-  await page.getByText("Somebody has changed this while you were editing it.").waitFor();
-  await page.getByText("Show their version").click();
+  await page.getByText("Someone else has changed this while you were editing it.").waitFor();
+  await page.getByText("Show differences").click();
   await page.getByText('"ExternalSNI": "theirs.example.com"').waitFor();
   await assertAccessible(page);
   await page.getByRole("button", { name: "Discard my version" }).click();
@@ -173,7 +173,7 @@ test("the result of a save is not taken for that of the next one", async (contex
   await put({ Kind: "service-defaults", Name: "ct-twice", Protocol: "http" });
   const page = await open(context, "dc1/config/service-defaults/ct-twice");
   await page.getByRole("button", { name: "Save" }).click();
-  const saved = page.getByText("The config entry is saved.");
+  const saved = page.getByText("Saved the config entry.");
   await saved.waitFor();
   // The next one has no answer until the test has looked.
   const release = await hold(page, /\/v1\/config/);
@@ -186,12 +186,12 @@ test("the result of a save is not taken for that of the next one", async (contex
 test("an entry that is deleted while one edits it is not lost", async (context) => {
   await put({ Kind: "service-defaults", Name: "ct-deleted", Protocol: "http" });
   const page = await open(context, "dc1/config/service-defaults/ct-deleted");
-  await page.getByRole("textbox", { name: "TLS server name" }).fill("mine.example.com");
+  await page.getByRole("textbox", { name: "External SNI" }).fill("mine.example.com");
   await clean("service-defaults/ct-deleted");
-  await page.getByText("Somebody has deleted this while you were editing it.").waitFor();
+  await page.getByText("Someone else has deleted this while you were editing it.").waitFor();
   await page.getByRole("button", { name: "Keep my version" }).click();
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The config entry is saved.").waitFor();
+  await page.getByText("Saved the config entry.").waitFor();
   assert.equal((await read("service-defaults", "ct-deleted")).ExternalSNI, "mine.example.com");
 });
 
@@ -214,7 +214,7 @@ test("JSON with an error is not sent, and the cursor goes to the error", async (
   await page.getByRole("button", { name: "Format JSON" }).click();
   await waitForValue(json, '{\n  "Kind": "service-defaults",\n  "Name": "ct-json",\n  "Protocol": "tcp"\n}');
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The config entry is saved.").waitFor();
+  await page.getByText("Saved the config entry.").waitFor();
   assert.equal((await read("service-defaults", "ct-json")).Protocol, "tcp");
 });
 
@@ -314,7 +314,7 @@ test("names are only ever names", async (context) => {
     await waitForValue(page.getByRole("textbox", { name: "Metadata" }), "<i> = </textarea><b>");
     await page.getByRole("combobox", { name: "Protocol" }).selectOption("TCP");
     await page.getByRole("button", { name: "Save" }).click();
-    await page.getByText("The config entry is saved.").waitFor();
+    await page.getByText("Saved the config entry.").waitFor();
     assert.equal((await read("service-defaults", name)).Protocol, "tcp");
     await page.getByRole("link", { name: "Config entries" }).first().click();
     await page.getByRole("heading", { level: 1, name: "Config entries" }).waitFor();

@@ -110,5 +110,5 @@ test("a token that may only read is offered nothing to create", async (context) 
 test("a token that may not ask about a service is not told that it is closed", async (context) => {
   const secret = await newToken("blind", 'service "ca-web" { policy = "read" }');
   const page = await open(context, "dc1/intentions?source=ca-web&destination=ca-own", { token: secret });
-  await page.getByText("Your token does not allow this.").waitFor();
+  await page.getByText("Your token lacks a permission that this requires.").waitFor();
 });

@@ -50,7 +50,7 @@ test("an intention is created, changed and deleted", async (context) => {
   await page.getByRole("radio", { name: "Allow" }).check();
   await page.getByRole("textbox", { name: "Description" }).fill("The shop shows prices");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The intention is saved.").waitFor();
+  await page.getByText("Saved the intention.").waitFor();
   const saved = await api("GET", exact("it-shop", "it-prices"));
   assert.deepEqual([saved.Action, saved.Description], ["allow", "The shop shows prices"]);
 
@@ -92,7 +92,7 @@ test("permissions are made in a form", async (context) => {
   await assertAccessible(page);
   await added.getByRole("button", { name: "Move up permission 2" }).click();
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The intention is saved.").waitFor();
+  await page.getByText("Saved the intention.").waitFor();
   assert.deepEqual((await api("GET", exact("it-web", "it-api"))).Permissions, [
     {
       Action: "deny",
@@ -124,7 +124,7 @@ test("an intention that exists is not replaced by a new one", async (context) =>
   await put("it-old", "it-there", { Action: "deny" });
   const page = await open(context, "dc1/intentions/create?source=it-old&destination=it-there");
   await page.getByRole("button", { name: "Create intention" }).click();
-  await page.getByText("There is an intention for these two services already.").waitFor();
+  await page.getByText("An intention for these two services already exists.").waitFor();
   assert.equal((await api("GET", exact("it-old", "it-there"))).Action, "deny");
 });
 
@@ -155,15 +155,15 @@ test("changes by others appear, and do not take away what is typed", async (cont
 
   await description.fill("mine");
   await put("it-live", "it-typing", { Action: "deny", Description: "third" });
-  await page.getByText("Somebody has changed this while you were editing it.").waitFor();
+  await page.getByText("Someone else has changed this while you were editing it.").waitFor();
   await waitForValue(description, "mine");
   await assertAccessible(page);
   await page.getByRole("button", { name: "Save" }).click();
-  await page.waitForFunction(() => document.activeElement?.textContent?.startsWith("Somebody has changed this"));
+  await page.waitForFunction(() => document.activeElement?.textContent?.startsWith("Someone else has changed this"));
   assert.equal((await api("GET", exact("it-live", "it-typing"))).Description, "third");
   await page.getByRole("button", { name: "Keep my version" }).click();
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The intention is saved.").waitFor();
+  await page.getByText("Saved the intention.").waitFor();
   const saved = await api("GET", exact("it-live", "it-typing"));
   assert.deepEqual([saved.Action, saved.Description], ["allow", "mine"]);
 });
@@ -173,9 +173,9 @@ test("the page says which intention decides for two services, and follows change
   await put("*", "it-decides", { Action: "deny" });
   const page = await open(context, "dc1/intentions");
   await page.getByRole("combobox", { name: "May" }).fill("it-asks");
-  await page.getByRole("combobox", { name: "talk to" }).fill("it-decides");
+  await page.getByRole("combobox", { name: "connect to" }).fill("it-decides");
   await page.getByRole("button", { name: "Check" }).click();
-  const answer = page.getByRole("form", { name: "Which intention decides" }).getByRole("status");
+  const answer = page.getByRole("form", { name: "Check a connection" }).getByRole("status");
   await answer.getByText("denied").waitFor();
   await answer.getByRole("link", { name: "all services → it-decides" }).waitFor();
   await put("it-asks", "it-decides", { Action: "allow" });
@@ -215,7 +215,7 @@ test("names are only ever names", async (context) => {
     await page.getByRole("heading", { level: 1, name: `${name} → it-hostile`, exact: true }).waitFor();
     await page.getByRole("radio", { name: "Deny" }).check();
     await page.getByRole("button", { name: "Save" }).click();
-    await page.getByText("The intention is saved.").waitFor();
+    await page.getByText("Saved the intention.").waitFor();
     assert.equal((await api("GET", exact(name, "it-hostile"))).Action, "deny");
     await page.reload();
     await page.getByRole("heading", { level: 1, name: `${name} → it-hostile`, exact: true }).waitFor();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { before, test } from "node:test";
-import { api, assertAccessible, open, waitForValue } from "./browser.js";
+import { api, assertAccessible, open, waitForCursor, waitForValue } from "./browser.js";
 
 const ROOT = "ui-key/";
 
@@ -39,24 +39,25 @@ test("a key follows what others store until the user changes it", async (context
   await api("PUT", kv("live"), "second");
   await page.waitForFunction(() => document.querySelector("textarea")?.value === "second");
 
-  await value.fill("one\nmine\nthree");
-  await api("PUT", kv("live"), "one\ntheirs\nthree");
-  await page.getByText("Somebody else has changed this key").waitFor();
-  await waitForValue(value, "one\nmine\nthree");
+  await value.fill("mine\nsame\nend");
+  await api("PUT", kv("live"), "theirs\nsame\nextra\nend");
+  await page.getByText("Someone else has changed this key").waitFor();
+  await waitForValue(value, "mine\nsame\nend");
   await page.getByRole("button", { name: "Compare" }).click();
-  const theirs = page.getByRole("region", { name: "Stored now" });
-  assert.equal(await theirs.locator("pre").textContent(), "one\ntheirs\nthree");
-  assert.equal(await theirs.locator("mark").textContent(), "theirs\n");
+  const theirs = page.getByRole("region", { name: "Differences" });
+  await theirs.getByText("same").waitFor();
+  assert.deepEqual(await theirs.locator("del").allTextContents(), ["theirs", "extra"]);
+  assert.deepEqual(await theirs.locator("ins").allTextContents(), ["mine"]);
   await assertAccessible(page);
 
   await value.fill("both");
-  await page.getByRole("button", { name: "Replace theirs with mine" }).click();
+  await page.getByRole("button", { name: "Overwrite with my version" }).click();
   await page.getByText("Saved.").waitFor();
   assert.equal(String(await read("live")), "both");
 
   await value.fill("kept");
   await api("DELETE", kv("live"));
-  await page.getByText("Somebody else has deleted this key").waitFor();
+  await page.getByText("Someone else has deleted this key").waitFor();
   await page.getByRole("button", { name: "Compare" }).click();
   await page.getByRole("button", { name: "Create the key again" }).click();
   await page.getByRole("button", { name: "Save" }).waitFor();
@@ -74,9 +75,9 @@ test("a change that the page has not heard of is not overwritten", async (contex
   await page.getByLabel("Value").fill("mine");
   await api("PUT", kv("race"), "theirs");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByRole("region", { name: "Stored now" }).getByText("theirs").waitFor();
+  await page.getByRole("region", { name: "Differences" }).getByText("theirs").waitFor();
   assert.equal(String(await read("race")), "theirs");
-  await page.getByRole("button", { name: "Discard mine" }).click();
+  await page.getByRole("button", { name: "Discard my changes" }).click();
   await waitForValue(page.getByLabel("Value"), "theirs");
 });
 
@@ -119,7 +120,7 @@ test("saving changes no byte and no flag that the user did not change", async (c
 
   await value.fill("no base64!");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("This is not base64").waitFor();
+  await page.getByText("Invalid base64").waitFor();
 
   // Text fields know one kind of line ends only.
   const [chooser] = await Promise.all([
@@ -128,7 +129,7 @@ test("saving changes no byte and no flag that the user did not change", async (c
   ]);
   const text = "\uFEFFGröße\r\n🗝️\r\n";
   await chooser.setFiles({ name: "a.txt", mimeType: "text/plain", buffer: Buffer.from(text) });
-  await page.getByText("lines end with CRLF").waitFor();
+  await page.getByText("CRLF line endings").waitFor();
   await value.press("End");
   await value.press("Control+End");
   await value.pressSequentially("x\n");
@@ -159,12 +160,53 @@ test("JSON is checked before it is saved, and formatted without a change of its 
   assert.equal(String(await read("json")), '{\n  "a": 1,\n}');
 });
 
+test("YAML and HCL are checked before they are saved, and lines have numbers", async (context) => {
+  for (const { name, form, wrong, error, at, right } of [
+    {
+      name: "a.yaml",
+      form: "YAML",
+      wrong: "a: 🚀\nb: 2\na: 3",
+      error: "Line 3, column 1: duplicate key",
+      at: 11,
+      right: "a: 1",
+    },
+    {
+      name: "a.hcl",
+      form: "HCL",
+      wrong: "a {\n  b = c\n}",
+      error: "Line 2, column 7: expected a value",
+      at: 10,
+      right: "a = 1",
+    },
+  ]) {
+    await api("PUT", kv(name), "");
+    const page = await openKey(context, name);
+    const value = page.getByLabel("Value");
+    assert.equal(await page.getByRole("radio", { name: form }).isChecked(), true);
+    await value.fill(wrong);
+    await page.getByRole("button", { name: "Save" }).click();
+    await page.getByText(error).waitFor();
+    await waitForCursor(value, at);
+    assert.equal(await page.locator(".gutter div").textContent(), "1\n2\n3");
+    assert.equal(String(await read(name)), "");
+
+    const long = "#\n".repeat(200) + right;
+    await value.fill(long);
+    await page.getByRole("button", { name: "Validate" }).click();
+    await page.getByText(`Valid ${form}.`).waitFor();
+    await value.evaluate((area) => area.scrollTo(0, 500));
+    await page.waitForFunction(() => document.querySelector(".gutter div")?.scrollTop === 500);
+    await save(page);
+    assert.equal(String(await read(name)), long);
+  }
+});
+
 test("a value above the agent's limit is refused with the limit", async (context) => {
   await api("PUT", kv("large"), "small");
   const page = await openKey(context, "large");
   await page.getByLabel("Value").fill("x".repeat(524_289));
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText(/the agent takes at most 512 KiB/).waitFor();
+  await page.getByText(/the agent accepts at most 512 KiB/).waitFor();
   assert.equal(String(await read("large")), "small");
   await page.getByLabel("Value").fill("x".repeat(524_288));
   await save(page);
@@ -187,7 +229,7 @@ test("leaving with unsaved changes asks first", async (context) => {
   await page.getByRole("link", { name: "Overview" }).click();
   await page.evaluate(() => history.back());
   await page.waitForFunction(() => location.pathname.endsWith("/leave/edit"));
-  await page.getByRole("link", { name: "Skip to the page" }).press("Enter");
+  await page.getByRole("link", { name: "Skip to content" }).press("Enter");
   await waitForValue(value, "typed");
   assert.deepEqual(asked, ["confirm", "confirm"]);
   leaves = true;
@@ -203,7 +245,7 @@ test("the cursor stays where the user types while the cluster has no leader", as
   const value = page.getByLabel("Value");
   await value.pressSequentially("one ");
   await page.route("**/v1/status/leader*", (route) => route.fulfill({ json: "" }));
-  const notice = page.getByText("The cluster has no leader");
+  const notice = page.getByText("the cluster has no leader");
   await notice.waitFor();
   await page.keyboard.type("two ");
   await page.unroute("**/v1/status/leader*");

@@ -30,7 +30,7 @@ test("a token that may read is offered no change", async (context) => {
   const secret = await token(context, "read", `key_prefix "${ROOT}read/" { policy = "read" }`);
   const page = await open(context, `dc1/kv/${ROOT}read/`, { token: secret });
   await page.getByRole("link", { name: "name" }).click();
-  await page.getByText("Your token may read this key, but not change it.").waitFor();
+  await page.getByText("Read-only: your token lacks key:write for this key.").waitFor();
   const value = page.getByLabel("Value");
   await waitForValue(value, "value");
   assert.equal(await value.isEditable(), false);
@@ -39,13 +39,19 @@ test("a token that may read is offered no change", async (context) => {
   assert.deepEqual(names, ["Download"]);
   await page.getByRole("link", { name: "read/" }).click();
   await page.getByRole("link", { name: "name" }).waitFor();
-  assert.equal(await page.getByRole("main").getByRole("button").count(), 0);
+  assert.equal(
+    await page
+      .getByRole("main")
+      .getByRole("button", { name: /Import|Delete/ })
+      .count(),
+    0,
+  );
   assert.equal(await page.getByRole("link", { name: "Create" }).count(), 0);
 
   const form = await open(context, `dc1/kv/${ROOT}read/create`, { token: secret });
   await form.getByLabel(/^Name/).fill("other");
   await form.getByRole("button", { name: "Create key" }).click();
-  await form.getByText("Your token may not write a key of this name.").waitFor();
+  await form.getByText("Your token lacks key:write for this name.").waitFor();
 });
 
 test("a folder with keys that the token may not read says so", async (context) => {
@@ -55,14 +61,14 @@ test("a folder with keys that the token may not read says so", async (context) =
   const secret = await token(context, "part", rules);
   const page = await open(context, `dc1/kv/${ROOT}part/`, { token: secret });
   await page.getByRole("link", { name: "open" }).waitFor();
-  await page.getByText("only the keys that it may read are shown").waitFor();
+  await page.getByText("Only keys for which your token has key:read are shown.").waitFor();
   assert.equal(await page.getByText("secret").count(), 0);
   await assertAccessible(page);
 
   assert.equal(await page.getByRole("button", { name: "Delete folder" }).count(), 0);
 
   const key = await open(context, `dc1/kv/${ROOT}part/secret/edit`, { token: secret });
-  await key.getByText("Your token does not allow this.").waitFor();
+  await key.getByText("Your token lacks a permission that this requires.").waitFor();
   assert.equal(await key.getByRole("main").getByRole("button").count(), 0);
 });
 
@@ -73,14 +79,14 @@ test("a folder is not deleted with a key that the token may only read", async (c
   const page = await open(context, `dc1/kv/${ROOT}mixed/`, { token: await token(context, "mixed", rules) });
   await page.getByRole("button", { name: "Delete folder" }).click();
   const question = page.getByRole("dialog");
-  await question.getByText(`Your token may not delete ${ROOT}mixed/fixed`).waitFor();
+  await question.getByText(`Your token lacks key:write for ${ROOT}mixed/fixed`).waitFor();
   await question.getByLabel(/^To confirm/).fill(`${ROOT}mixed/`);
   assert.equal(await question.getByRole("button", { name: "Delete folder" }).isDisabled(), true);
 });
 
 test("a token without rights for keys is told so", async (context) => {
   const page = await open(context, `dc1/kv/${ROOT}`, { token: await token(context, "none", "") });
-  await page.getByText("only the keys that it may read are shown").waitFor();
-  await page.getByText("There are no keys here.").waitFor();
+  await page.getByText("Only keys for which your token has key:read are shown.").waitFor();
+  await page.getByText("No keys are visible to you.").waitFor();
   assert.equal(await page.getByRole("main").getByRole("button").count(), 0);
 });

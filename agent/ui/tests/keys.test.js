@@ -27,7 +27,7 @@ test("a folder is browsed by links, and shows what others create and delete", as
   assert.match(page.url(), /\/dc1\/kv\/ui-keys\/browse\/web\/port\/edit$/);
   await page.getByRole("heading", { level: 1, name: "port", exact: true }).waitFor();
   const trail = page.getByRole("navigation", { name: "Breadcrumb" });
-  assert.equal(await trail.innerText(), "Keys › ui-keys/browse/web/");
+  assert.equal(await trail.innerText(), "Key/Value › ui-keys/browse/web/");
   await trail.getByRole("link", { name: "browse/" }).click();
   await page.getByRole("heading", { level: 1, name: "browse/" }).waitFor();
 });
@@ -52,7 +52,7 @@ test("the folders below are searched too if somebody wants that", async (context
   const page = await open(context, `dc1/kv/${ROOT}deep/`);
   await page.getByRole("searchbox").fill("port");
   await page.getByText("No name matches.").waitFor();
-  await page.getByLabel("Also in the folders below").check();
+  await page.getByLabel("Include subfolders").check();
   await page.getByRole("link", { name: "a/b/port" }).waitFor();
   await assertAccessible(page);
   await api("PUT", kv(`${ROOT}deep/a/port 2`), "81");
@@ -68,7 +68,7 @@ test("a folder and a key are created, and the folder is deleted after its name w
   assert.match(page.url(), /\/kv\/ui-keys\/create$/);
   await assertAccessible(page);
   await page.getByRole("button", { name: "Create key" }).click();
-  await page.getByText("Type a name.").waitFor();
+  await page.getByText("Enter a name.").waitFor();
   await page.getByLabel("Name in ui-keys/").fill("made/");
   await page.getByRole("button", { name: "Create folder" }).click();
   await page.getByRole("heading", { level: 1, name: "made/" }).waitFor();
@@ -103,7 +103,7 @@ test("a key that exists is not created again", async (context) => {
   await page.getByLabel("Name in ui-keys/").fill("taken");
   await page.getByLabel("Value").fill("second");
   await page.getByRole("button", { name: "Create key" }).click();
-  await page.getByText("There is a key of this name already.").waitFor();
+  await page.getByText("A key with this name already exists.").waitFor();
   assert.equal(await api("GET", `${kv(`${ROOT}taken`)}?raw`), "first");
 });
 
@@ -161,11 +161,11 @@ test("names that a browser cannot ask for are explained", async (context) => {
   for (const name of [".", ".."]) {
     await page.getByLabel("Name", { exact: true }).fill(name);
     await page.getByRole("button", { name: "Create key" }).click();
-    await page.getByText(`A browser cannot ask for the name "${name}".`).waitFor();
+    await page.getByText(`A browser cannot request the name "${name}".`).waitFor();
   }
   await page.getByLabel("Name", { exact: true }).fill("");
   await page.goto(`${page.url().split("/ui/")[0]}/ui/dc1/kv/%252E%252E/edit`);
-  await page.getByText(`A browser cannot ask for the name "..".`).waitFor();
+  await page.getByText(`A browser cannot request the name "..".`).waitFor();
 });
 
 test("a folder with 50,000 keys shows the first ones and searches all", async (context) => {

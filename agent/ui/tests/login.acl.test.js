@@ -16,7 +16,7 @@ function createToken(body = {}) {
 
 test("a page without permission offers the login, which leads back", async (context) => {
   const page = await open(context, "dc1/acls/policies?search=global");
-  await page.getByText("This needs a token.").waitFor();
+  await page.getByText("This requires a token.").waitFor();
   await assertAccessible(page);
   assert.equal(await page.getByRole("link", { name: "Policies" }).count(), 0);
   await page.getByRole("main").getByRole("link", { name: "Log in" }).click();
@@ -39,7 +39,7 @@ test("a token is kept for the tab alone, unless the user ticks it", async (conte
   await page.getByRole("button", { name: "Log out" }).waitFor();
   const other = await page.context().newPage();
   await other.goto(page.url());
-  await other.getByText("This needs a token.").waitFor();
+  await other.getByText("This requires a token.").waitFor();
 
   await other.getByRole("main").getByRole("link", { name: "Log in" }).click();
   await other.getByLabel("Keep me logged in").check();
@@ -49,7 +49,7 @@ test("a token is kept for the tab alone, unless the user ticks it", async (conte
   await third.goto(page.url());
   await third.getByRole("row", { name: ANONYMOUS }).waitFor();
   await other.getByRole("button", { name: "Log out" }).click();
-  await third.getByText("This needs a token.").waitFor();
+  await third.getByText("This requires a token.").waitFor();
 });
 
 test("what was typed survives the end of the token", async (context) => {
@@ -131,7 +131,7 @@ test("a JSON Web Token is exchanged by an auth method, and logging out deletes t
   const created = () => api("GET", `/v1/acl/tokens?authmethod=${name}`, undefined, asManager);
   assert.equal((await created()).length, 1);
   await page.getByRole("button", { name: "Log out" }).click();
-  await page.getByText("This needs a token.").waitFor();
+  await page.getByText("This requires a token.").waitFor();
   assert.deepEqual(await created(), []);
 });
 
@@ -167,20 +167,20 @@ test("whoever is logged in sees what the own token may do", async (context) => {
 
 test("the first token is created once", async (context) => {
   const page = await open(context, "dc1/login");
-  await page.getByText("This is a new cluster without any token").click();
-  await page.getByRole("button", { name: "Create the first token" }).click();
-  await page.getByText("The first token exists already.").waitFor();
+  await page.getByText("Bootstrap the ACL system of a new cluster").click();
+  await page.getByRole("button", { name: "Create the bootstrap token" }).click();
+  await page.getByText("ACLs are already bootstrapped.").waitFor();
   await page.getByText("acl-bootstrap-reset").waitFor();
   await assertAccessible(page);
 
   // A cluster answers this only once.
   const first = { AccessorID: randomUUID(), SecretID: management };
   await page.route("**/v1/acl/bootstrap", (route) => route.fulfill({ json: first }));
-  await page.getByRole("button", { name: "Create the first token" }).click();
-  await page.getByRole("heading", { name: "The first token" }).waitFor();
+  await page.getByRole("button", { name: "Create the bootstrap token" }).click();
+  await page.getByRole("heading", { name: "Bootstrap token" }).waitFor();
   await page.getByText(management, { exact: true }).waitFor();
   await assertAccessible(page);
-  await page.getByRole("button", { name: "log in with it" }).click();
+  await page.getByRole("button", { name: "I have stored it" }).click();
   await page.getByRole("button", { name: "Log out" }).waitFor();
 });
 

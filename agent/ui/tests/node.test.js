@@ -47,7 +47,7 @@ test("a node shows its checks, and its services with theirs", async (context) =>
   await page.getByRole("heading", { level: 1, name: NODE, exact: true }).waitFor();
   const rows = page.locator("tbody tr");
   await rows.nth(0).filter({ hasText: "page" }).getByText("no answer").waitFor();
-  await rows.nth(1).filter({ hasText: "the node itself" }).getByText("<b>64 bytes</b>").waitFor();
+  await rows.nth(1).filter({ hasText: "node check" }).getByText("<b>64 bytes</b>").waitFor();
   await assertAccessible(page);
   await page.getByRole("link", { name: "Services 1" }).click();
   await rows.filter({ hasText: "node-tag" }).getByText("critical").waitFor();
@@ -94,6 +94,14 @@ test("a failed node says how to remove it", async (context) => {
   await page.getByRole("link", { name }).click();
   await page.getByText("agent force-leave 'gone; it'\\''s'").waitFor();
   await assertAccessible(page);
+});
+
+test("a node with dots in its name has a DNS name", async (context) => {
+  const name = "node-test.example.com";
+  await register(name);
+  context.after(() => api("PUT", "/v1/catalog/deregister", { Node: name }));
+  const page = await open(context, `dc1/nodes/${name}`);
+  await page.getByRole("button", { name: `Copy ${name}.node.consul` }).waitFor();
 });
 
 test("a node that leaves while it is shown is gone", async (context) => {

@@ -24,14 +24,15 @@ test("nodes show the leader and the version of each server", async (context) => 
   const page = await open(context, "dc1/nodes");
   const { Servers } = await api("GET", "/v1/operator/raft/configuration");
   const { Node } = Servers.find((/** @type {{Leader: boolean}} */ server) => server.Leader);
-  const { Config } = await api("GET", "/v1/agent/self");
+  const { Member } = await api("GET", "/v1/agent/self");
   await page
     .getByRole("row")
     .filter({ hasText: "leader" })
     .filter({ hasText: Node })
-    .getByText(Config.Version)
+    .getByRole("cell", { name: Member.Tags.release, exact: true })
     .waitFor();
   assert.equal(await page.getByRole("row").filter({ hasText: "leader" }).count(), 1);
+  await page.getByRole("banner").filter({ hasText: "consulcluster" }).getByText(Member.Tags.release).waitFor();
   await assertAccessible(page);
 });
 

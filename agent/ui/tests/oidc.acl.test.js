@@ -40,7 +40,7 @@ test("people log in at an identity provider, and are back where they were", asyn
   const created = () => api("GET", `/v1/acl/tokens?authmethod=${name}`, undefined, asManager);
   assert.equal((await created()).length, 1);
   await page.getByRole("button", { name: "Log out" }).click();
-  await page.getByText("This needs a token.").waitFor();
+  await page.getByText("This requires a token.").waitFor();
   assert.deepEqual(await created(), []);
 });
 

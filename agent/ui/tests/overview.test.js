@@ -14,9 +14,32 @@ test("overview shows the leader and every server", async (context) => {
   await row(leader.Node).filter({ hasText: "leader" }).waitFor();
   assert.match(page.url(), /\/ui\/dc1\/overview$/);
   const { History } = await api("GET", "/v1/internal/ui/cluster");
-  const formed = page.getByRole("listitem").filter({ hasText: History[0].Text }).locator("time");
+  const formed = page.getByRole("listitem").filter({ hasText: History[0].Text }).locator("time").first();
   assert.match(await formed.innerText(), /\d:\d\d:\d\d/);
+  const { Release } = await api("GET", "/v1/internal/ui/cluster");
+  await row(leader.Node).getByRole("cell", { name: Release, exact: true }).waitFor();
   await assertAccessible(page);
+  const events = page.locator(".timeline li:visible");
+  assert.equal(await events.count(), 3);
+  await page.getByText(/Details of \d+ events/).click();
+  assert.ok((await events.count()) > 3);
+});
+
+test("critical services and nodes are problems, and their counts lead to the lists", async (context) => {
+  const Node = "overview-test";
+  const Check = { CheckID: "disk", Name: "disk", Status: "critical" };
+  await api("PUT", "/v1/catalog/register", { Node, Address: "192.0.2.40", Service: { Service: Node }, Check });
+  context.after(() => api("PUT", "/v1/catalog/deregister", { Node }));
+  const page = await open(context, "dc1/overview");
+  for (const noun of ["services", "nodes"]) {
+    await page.getByRole("link", { name: `Show these ${noun}` }).waitFor();
+    assert.equal(await page.getByText("No service or node is critical").count(), 0);
+    await assertAccessible(page);
+    await page.getByRole("link", { name: new RegExp(`^\\d+ critical ${noun}`) }).click();
+    await page.getByRole("row").filter({ hasText: Node }).getByText("critical").waitFor();
+    assert.equal(await page.locator("tbody .health:not(.critical)").count(), 0);
+    await page.goBack();
+  }
 });
 
 test("links open pages without loading them again", async (context) => {
@@ -27,4 +50,14 @@ test("links open pages without loading them again", async (context) => {
   assert.equal(await page.evaluate(() => Reflect.get(window, "mark")), 1);
   await page.goBack();
   await page.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
+});
+
+test("backticks in a remedy become code, and markup stays text", async (context) => {
+  const cluster = await api("GET", "/v1/internal/ui/cluster");
+  const Steps = [{ Text: "Remove `-bootstrap` on <b>a</b>.", Command: "" }];
+  const Problems = [{ Kind: "bootstrap-flag", Severity: "critical", What: "It runs with `<i>`.", Steps }];
+  const page = await open(context, "dc1/overview");
+  await page.route("**/v1/internal/ui/cluster*", (route) => route.fulfill({ json: { ...cluster, Problems } }));
+  await page.getByText("Remove -bootstrap on <b>a</b>.").waitFor();
+  assert.deepEqual(await page.getByRole("alert").locator("code").allTextContents(), ["<i>", "-bootstrap"]);
 });

@@ -47,7 +47,7 @@ test("whoever deletes a policy reads first who uses it", async (context) => {
   await page.getByRole("link", { name: role.Name }).waitFor();
   await page.getByRole("link", { name: token.AccessorID }).waitFor();
   await page.getByRole("button", { name: "Delete" }).click();
-  await page.getByText("It is used by 1 token and 1 role, which lose what it allows.").waitFor();
+  await page.getByText("It is used by 1 token and 1 role, which will lose its permissions.").waitFor();
   await assertAccessible(page);
   await page.getByRole("button", { name: "Cancel" }).click();
   await page.getByRole("dialog").waitFor({ state: "detached" });
@@ -73,15 +73,15 @@ test("a change by somebody else neither removes what was typed nor is replaced u
   });
   await description.fill("mine");
   await change("theirs 2");
-  await page.getByText("Somebody else has changed this meanwhile.").waitFor();
+  await page.getByText("Someone else has changed this while you were editing it.").waitFor();
   await waitForValue(description, "mine");
   await assertAccessible(page);
-  await page.getByRole("button", { name: "Drop mine and show theirs" }).click();
-  await page.getByText("Somebody else has changed this meanwhile.").waitFor({ state: "detached" });
+  await page.getByRole("button", { name: "Discard my changes" }).click();
+  await page.getByText("Someone else has changed this while you were editing it.").waitFor({ state: "detached" });
   await waitForValue(description, "theirs 2");
   await description.fill("mine again");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("is saved.").waitFor();
+  await page.getByText("Saved the").waitFor();
   const saved = await api("GET", `/v1/acl/policy/${ID}`, undefined, asManager);
   assert.equal(saved.Description, "mine again");
   assert.equal(saved.Rules, 'acl = "read"');

@@ -55,7 +55,7 @@ test("a query is created, run, changed and deleted", async (context) => {
   await page.getByRole("textbox", { name: "Tags" }).fill("qt-red");
   await page.getByRole("textbox", { name: "TTL" }).fill("10s");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The query is saved.").waitFor();
+  await page.getByText("Saved the query.").waitFor();
   await page.getByRole("button", { name: "Run" }).click();
   await page.getByText("No instance matches.").waitFor();
   const changed = await find("qt-shop");
@@ -63,13 +63,13 @@ test("a query is created, run, changed and deleted", async (context) => {
 
   await page.getByRole("button", { name: "Delete", exact: true }).click();
   await page.getByRole("button", { name: "Delete query" }).click();
-  await page.getByRole("heading", { level: 1, name: "Queries" }).waitFor();
+  await page.getByRole("heading", { level: 1, name: "Prepared queries" }).waitFor();
   assert.equal(await find("qt-shop"), undefined);
 });
 
 test("a template is explained for a name, and run", async (context) => {
   const page = await open(context, "dc1/queries/create?service=qt-near-");
-  await page.getByRole("combobox", { name: "Answers" }).selectOption("to all names that begin with its name");
+  await page.getByRole("combobox", { name: "Match" }).selectOption("name prefix (template)");
   await page.getByRole("combobox", { name: "Service" }).fill("qt-$" + "{name.suffix}");
   await page.getByRole("button", { name: "Create query" }).click();
   await page.getByRole("heading", { level: 1, name: "qt-near-" }).waitFor();
@@ -77,7 +77,7 @@ test("a template is explained for a name, and run", async (context) => {
   await run.getByRole("textbox", { name: "Name" }).fill("qt-near-web");
   await run.getByRole("button", { name: "Run" }).click();
   await page.getByRole("row").filter({ hasText: "qt-node" }).waitFor();
-  await page.getByText("What the template becomes").click();
+  await page.getByText("Rendered template").click();
   await page.getByText('"Service": "qt-web"').waitFor();
   await assertAccessible(page);
 });
@@ -103,7 +103,7 @@ test("changes by others appear, and do not take away what is typed", async (cont
   await waitForValue(ttl, "2s");
   await ttl.fill("3s");
   await api("PUT", `/v1/query/${ID}`, { ...query, DNS: { TTL: "4s" } });
-  await page.getByText("Somebody has changed this while you were editing it.").waitFor();
+  await page.getByText("Someone else has changed this while you were editing it.").waitFor();
   await waitForValue(ttl, "3s");
   await page.getByRole("button", { name: "Discard my version" }).click();
   await waitForValue(ttl, "4s");
@@ -118,9 +118,9 @@ test("names are only ever names, and the search for them is in the address", asy
     await page.getByRole("link", { name: Name, exact: true }).click();
     await page.getByRole("heading", { level: 1, name: Name, exact: true }).waitFor();
     await page.getByRole("button", { name: "Save" }).click();
-    await page.getByText("The query is saved.").waitFor();
+    await page.getByText("Saved the query.").waitFor();
     assert.deepEqual(Reflect.get((await find(Name)).Service, "NodeMeta"), { "a=b": "c" });
-    await page.getByRole("link", { name: "Queries" }).first().click();
-    await page.getByRole("heading", { level: 1, name: "Queries" }).waitFor();
+    await page.getByRole("link", { name: "Prepared queries" }).first().click();
+    await page.getByRole("heading", { level: 1, name: "Prepared queries" }).waitFor();
   }
 });

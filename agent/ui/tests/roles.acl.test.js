@@ -32,7 +32,7 @@ test("a role is created, changed and deleted", async (context) => {
   await page.getByRole("link", { name: `${name}-user` }).waitFor();
   await page.getByLabel("Description").fill("changed");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The role is saved.").waitFor();
+  await page.getByText("Saved the role.").waitFor();
   await page.getByRole("button", { name: "Delete" }).click();
   await page.getByText("It is used by 1 token, which").waitFor();
   await page.getByRole("button", { name: "Delete role" }).click();

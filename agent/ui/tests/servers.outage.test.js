@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, open, servers } from "./browser.js";
+import { api, assertAccessible, open, servers, waitForValue } from "./browser.js";
 
 const pids = (process.env.PIDS ?? "").split(" ").map(Number);
 
@@ -8,7 +8,9 @@ test("an open page follows a new leader, and says when the cluster and the agent
   const leaderAddress = await api("GET", "/v1/status/leader");
   const leader = servers.findIndex((server) => server.includes(leaderAddress.split(":")[0]));
   const [near = 0, far = 0] = [0, 1, 2].filter((at) => at !== leader);
-  const page = await open(context, "", { server: servers[near], expected: /Failed to load resource/ });
+  await api("PUT", "/v1/kv/outage", "kept");
+  const permissions = ["clipboard-read", "clipboard-write"];
+  const page = await open(context, "", { server: servers[near], expected: /Failed to load resource/, permissions });
   const row = page.getByRole("row").filter({ hasText: "leader" });
   const before = await row.getByRole("link").textContent();
 
@@ -24,11 +26,38 @@ test("an open page follows a new leader, and says when the cluster and the agent
     .waitFor();
 
   kill(far);
-  await page.getByText("The cluster has no leader").waitFor();
+  await page.getByRole("alert").getByText("No cluster leader").first().waitFor();
+  await assertOutageIsExplained(page, String(before));
+
+  // Pages that are opened now show the last known state.
+  const later = await open(context, "dc1/kv/outage/edit", {
+    server: servers[near],
+    expected: /Failed to load resource/,
+  });
+  await later.getByText("Stale data: the cluster has no leader.").waitFor();
+  await waitForValue(later.getByLabel("Value"), "kept");
+  await later.getByRole("link", { name: "Services", exact: true }).click();
+  await later.getByRole("table").getByRole("link", { name: "consul" }).waitFor();
 
   kill(near);
-  await page.getByText("The agent does not answer").waitFor();
+  await page.getByText("The agent is not responding").waitFor();
 });
+
+/**
+ * @param {import("playwright-core").Page} page The overview, without a quorum.
+ * @param {string} dead The name of a server that is down.
+ */
+async function assertOutageIsExplained(page, dead) {
+  const alerts = page.getByRole("alert");
+  const command = alerts.locator(".command").filter({ hasText: "raft recover" }).first();
+  await command.getByRole("button", { name: "Copy" }).click();
+  await page.getByText("Copied.").waitFor();
+  assert.equal(await page.evaluate(() => navigator.clipboard.readText()), await command.locator("code").textContent());
+  assert.doesNotMatch((await alerts.allInnerTexts()).join(), /`|force-leave|remove-peer/);
+  const cells = page.getByRole("row").filter({ has: page.getByRole("link", { name: dead, exact: true }) });
+  assert.equal(await cells.locator('[data-label="Last log index"]').textContent(), "–");
+  await assertAccessible(page);
+}
 
 /** @param {number} at */
 function kill(at) {

@@ -64,6 +64,15 @@ test("a failing instance shows what its checks answered, as text", async (contex
   await page.getByRole("heading", { level: 1, name: NODE }).waitFor();
 });
 
+test("each check of an instance has a row of its own", async (context) => {
+  const check = (/** @type {string} */ Status) => ({ CheckID: `rows-${Status}`, ServiceID: "rows", Name: "a", Status });
+  await register({ Service: "rows" }, [check("passing"), check("critical")]);
+  const page = await open(context, "dc1/services/rows");
+  const first = await page.locator(".checks li").nth(0).boundingBox();
+  const second = await page.locator(".checks li").nth(1).boundingBox();
+  assert.ok(first && second && second.y >= first.y + first.height && second.x === first.x);
+});
+
 test("an instance includes the checks of its sidecar proxy", async (context) => {
   await register({ ID: "cart-1", Service: "cart" });
   await registerProxy("cart-proxy", "cart", []);
@@ -78,7 +87,7 @@ test("an instance includes the checks of its sidecar proxy", async (context) => 
 
 test("each part has the address that it has in Consul's interface", async (context) => {
   const page = await open(context, "dc1/services/shop/topology");
-  const parts = page.getByRole("navigation", { name: "Parts of shop" });
+  const parts = page.getByRole("navigation", { name: "Sections of shop" });
   const current = parts.locator("[aria-current]");
   await current.filter({ hasText: "Topology" }).waitFor();
   await page.evaluate(() => Reflect.set(window, "mark", 1));
@@ -119,12 +128,43 @@ test("topology shows upstreams and downstreams, and whether they may connect", a
   await upstreams.filter({ hasText: "stock" }).getByText("denied").waitFor();
   await upstreams.filter({ hasText: "prices" }).getByText("allowed").waitFor();
   await assertAccessible(page);
-  await page.getByRole("link", { name: "stock" }).click();
+  const diagram = page.locator(".diagram");
+  await diagram.locator("path.denied").waitFor({ state: "attached" });
+  await diagram.getByText("stock").click();
   const downstreams = page.getByRole("table", { name: "Downstreams" }).getByRole("row");
   await downstreams.filter({ hasText: "shop" }).getByText("denied").waitFor();
   await page.getByRole("link", { name: "Intentions" }).last().click();
   await page.getByRole("row").filter({ hasText: "stock is being moved" }).getByText("denied").waitFor();
   await assertAccessible(page);
+});
+
+test("a denied connection names the wildcard intention, and can be allowed from the diagram", async (context) => {
+  await register({ ID: "till-1", Service: "till" });
+  await register({ ID: "vault-1", Service: "vault" });
+  await registerProxy("till-proxy", "till", ["vault"]);
+  const entry = { Kind: "service-intentions", Name: "vault" };
+  context.after(() => api("DELETE", "/v1/config/service-intentions/vault"));
+  const page = await open(context, "dc1/services/till/topology");
+  const box = page.locator(".diagram .box").filter({ hasText: "vault" });
+  await box.getByText("allowed by default").waitFor();
+  await api("PUT", "/v1/config", { ...entry, Sources: [{ Name: "*", Action: "deny" }] });
+  await box.getByText("denied by wildcard intention").waitFor();
+  await box.getByText("Allow", { exact: true }).click();
+  await page.getByRole("button", { name: "Allow connection" }).click();
+  await box.getByText("allowed by intention").waitFor();
+  const { Sources } = await api("GET", "/v1/config/service-intentions/vault");
+  assert.deepEqual(
+    Sources.map((/** @type {any} */ one) => `${one.Name} ${one.Action}`),
+    ["till allow", "* deny"],
+  );
+
+  // With the keyboard, from the table. The intention keeps its description.
+  await api("PUT", "/v1/config", { ...entry, Sources: [{ Name: "till", Action: "deny", Description: "kept" }] });
+  await page.reload();
+  await page.getByRole("button", { name: "Allow till to connect to vault" }).press("Enter");
+  await page.getByRole("button", { name: "Allow connection" }).click();
+  await box.getByText("allowed by intention").waitFor();
+  assert.equal((await api("GET", "/v1/config/service-intentions/vault")).Sources[0].Description, "kept");
 });
 
 test("topology shows where requests are routed", async (context) => {
@@ -147,10 +187,14 @@ test("topology shows where requests are routed", async (context) => {
   const first = routes.filter({ hasText: "path starts with /old, header x-test is present, method GET" });
   await first.getByRole("link", { name: "old-prices" }).waitFor();
   await routes
-    .filter({ hasText: "all others" })
-    .filter({ hasText: "75 % prices" })
-    .getByText("25 % old-prices")
+    .filter({ hasText: "all other requests" })
+    .filter({ hasText: "75% prices" })
+    .getByText("25% old-prices")
     .waitFor();
+  const shares = page.locator(".diagram .column").filter({ hasText: "Splits" }).locator(".box");
+  assert.deepEqual(await shares.allTextContents(), ["100%", "75%", "25%"]);
+  await api("PUT", "/v1/config", { ...splitter, Splits: [{ Weight: 60 }, { Weight: 40, Service: "old-prices" }] });
+  await shares.getByText("60%").waitFor();
 });
 
 test("a gateway shows the services behind it", async (context) => {
@@ -160,7 +204,7 @@ test("a gateway shows the services behind it", async (context) => {
   context.after(() => api("DELETE", "/v1/config/terminating-gateway/shop-gateway"));
   const page = await open(context, "dc1/services/shop-gateway");
   await page.getByText("terminating gateway").waitFor();
-  await page.getByRole("navigation", { name: "Parts of" }).getByRole("link", { name: "Services" }).click();
+  await page.getByRole("navigation", { name: "Sections of" }).getByRole("link", { name: "Services" }).click();
   await page.getByRole("table").getByRole("link", { name: "prices" }).waitFor();
 });
 

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 import { api, assertAccessible, open, waitForValue } from "./browser.js";
 
@@ -7,14 +8,15 @@ const NODE = "services-test";
 /**
  * @param {string} name
  * @param {"passing" | "warning" | "critical"} status
- * @param {object} [service]
+ * @param {{ID?: string} & Record<string, unknown>} [service]
  */
 function register(name, status, service = {}) {
+  const id = service.ID ?? name;
   return api("PUT", "/v1/catalog/register", {
     Node: NODE,
     Address: "192.0.2.1",
     Service: { Service: name, ...service },
-    Check: { CheckID: name, Name: "http", ServiceID: name, Status: status },
+    Check: { CheckID: id, Name: "http", ServiceID: id, Status: status },
   });
 }
 
@@ -73,6 +75,40 @@ test("search takes names, tags and expressions, and shows what the agent answers
   await listed(page, ["listed-a"]);
 });
 
+test("a filter selects services, and never changes their health", async (context) => {
+  await register("whole", "passing", { Tags: ["v2"] });
+  await register("whole", "passing", { ID: "whole-2" });
+  const proxy = { DestinationServiceName: "whole", DestinationServiceID: "whole" };
+  await register("whole-proxy", "critical", { Kind: "connect-proxy", Port: 1, Proxy: proxy });
+  const manual = readFileSync(process.env.MANUAL ?? "../../docs/web-interface.md", "utf8");
+  const example = /`([^`]* contains "v2")`/.exec(manual)?.[1];
+  assert.ok(example);
+  const page = await open(context, `dc1/services?search=${encodeURIComponent(example)}`);
+  const row = page.getByRole("row").filter({ hasText: "whole" });
+  await row.filter({ hasText: "critical" }).getByText("1 of 2").waitFor();
+  assert.equal(await page.getByText("listed-a").count(), 0);
+});
+
+test("services show healthy instances and maintenance, and are filtered by kind and source", async (context) => {
+  const Meta = { "external-source": "nomad" };
+  await register("sorted-a", "passing", { Meta });
+  await register("sorted-b", "critical", { Kind: "mesh-gateway", Port: 1 });
+  await register("sorted-a", "passing", { ID: "sorted-a2", Meta });
+  const Check = { CheckID: "_service_maintenance:sorted-a2", Name: "m", ServiceID: "sorted-a2", Status: "critical" };
+  await api("PUT", "/v1/catalog/register", { Node: NODE, Address: "192.0.2.1", Check });
+  const page = await open(context, "dc1/services?search=sorted-");
+  await listed(page, ["sorted-b", "sorted-a"]);
+  await page.getByRole("cell", { name: "0 of 1", exact: true }).waitFor();
+  await page.getByRole("cell", { name: "1 of 2 1 in maintenance" }).waitFor();
+  await page.getByLabel("Kind").selectOption("mesh gateway");
+  await listed(page, ["sorted-b"]);
+  await page.getByLabel("Kind").selectOption("All kinds");
+  await page.getByLabel("Source").selectOption("Nomad");
+  await listed(page, ["sorted-a"]);
+  await page.reload();
+  await listed(page, ["sorted-a"]);
+});
+
 test("a change appears while somebody types, and what is typed stays", async (context) => {
   await register("typed-service", "passing");
   const page = await open(context, "dc1/services");
@@ -125,7 +161,7 @@ test("a name that browsers resolve is explained", async (context) => {
   await register("..", "passing");
   const page = await open(context, "dc1/services");
   await page.getByRole("link", { name: "..", exact: true }).click();
-  await page.getByText('A browser cannot ask for the name "..".').waitFor();
+  await page.getByText('A browser cannot request the name "..".').waitFor();
 });
 
 test("five thousand services fill only as much of the page as somebody looks at", async (context) => {

@@ -30,7 +30,7 @@ test("sessions are listed with what they mean, and ended after a question", asyn
   const page = await open(context, "dc1/sessions");
   const worker = page.getByRole("row", { name: releasing });
   await worker.getByText("ui-sessions <i>worker</i>").waitFor();
-  await worker.getByText("releases its keys").waitFor();
+  await worker.getByText("release locks").waitFor();
   await worker.getByText("1h").waitFor();
   await worker.getByText("1m30s").waitFor();
   await assertAccessible(page);
@@ -40,21 +40,21 @@ test("sessions are listed with what they mean, and ended after a question", asyn
   const lease = page.getByRole("row", { name: deleting });
   await lease.getByRole("link", { name: `${ROOT}deleted` }).waitFor();
 
-  await lease.getByRole("button", { name: "End ui-sessions lease" }).click();
-  const question = page.getByRole("dialog", { name: "End this session?" });
-  await question.getByText("The keys that it has locked are deleted.").waitFor();
+  await lease.getByRole("button", { name: "Invalidate ui-sessions lease" }).click();
+  const question = page.getByRole("dialog", { name: "Invalidate this session?" });
+  await question.getByText("The keys that it has locked will be deleted.").waitFor();
   await question.getByText(`${ROOT}deleted`).waitFor();
   await assertAccessible(page);
   await question.getByRole("button", { name: "Cancel" }).click();
   await question.waitFor({ state: "detached" });
   assert.equal((await api("GET", `/v1/session/info/${deleting}`)).length, 1);
 
-  await lease.getByRole("button", { name: "End ui-sessions lease" }).click();
-  await question.getByRole("button", { name: "End session" }).click();
+  await lease.getByRole("button", { name: "Invalidate ui-sessions lease" }).click();
+  await question.getByRole("button", { name: "Invalidate session" }).click();
   await lease.waitFor({ state: "detached" });
   await worker.getByRole("button").click();
-  await question.getByText("Nobody can lock them again for 1m30s.").waitFor();
-  await question.getByRole("button", { name: "End session" }).click();
+  await question.getByText("The keys cannot be locked again for 1m30s.").waitFor();
+  await question.getByRole("button", { name: "Invalidate session" }).click();
   await worker.waitFor({ state: "detached" });
   assert.deepEqual(await api("GET", `${kv("")}?keys`), [`${ROOT}released #1`]);
 });

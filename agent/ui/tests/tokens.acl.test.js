@@ -29,7 +29,7 @@ test("a token is created, changed, cloned and deleted", async (context) => {
   await grant.press("Enter");
   await kind.selectOption("Service identity");
   await grant.fill("web");
-  await page.getByLabel("Only in datacenters").fill("dc1");
+  await page.getByLabel("Valid datacenters").fill("dc1");
   await page.getByRole("button", { name: "Add" }).click();
   await kind.selectOption("Node identity");
   await grant.fill("node-a");
@@ -70,7 +70,7 @@ test("a token is created, changed, cloned and deleted", async (context) => {
 
   await page.getByRole("button", { name: "Remove service identity web" }).click();
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("The token is saved.").waitFor();
+  await page.getByText("Saved the token.").waitFor();
   const saved = await api("GET", `/v1/acl/token/${id}`, undefined, asManager);
   assert.equal(saved.ServiceIdentities, undefined);
   assert.equal(saved.Description, name);
@@ -78,7 +78,7 @@ test("a token is created, changed, cloned and deleted", async (context) => {
   await page.getByRole("button", { name: "Clone" }).click();
   await page.getByRole("heading", { level: 1, name: `${name} (copy)` }).waitFor();
   await page.getByRole("button", { name: "Delete" }).click();
-  await page.getByRole("dialog").getByText("is refused from then on").waitFor();
+  await page.getByRole("dialog").getByText("Requests with this token will be denied").waitFor();
   await assertAccessible(page);
   await page.getByRole("dialog").getByRole("button", { name: "Delete token" }).click();
   await page.getByRole("heading", { level: 1, name: "Tokens" }).waitFor();
@@ -90,7 +90,7 @@ test("the list follows the cluster, and its address has the search", async (cont
   const name = `tokens-live-${randomUUID()}`;
   const page = await openLoggedIn(context, "dc1/acls/tokens");
   await page.getByRole("searchbox").fill(`${name} web`);
-  await page.getByText("No token has these words.").waitFor();
+  await page.getByText("No token matches.").waitFor();
   const shared = await page.context().newPage();
   await shared.goto(page.url());
   assert.equal(new URL(page.url()).searchParams.get("search"), `${name} web`);
@@ -100,7 +100,7 @@ test("the list follows the cluster, and its address has the search", async (cont
   await page.getByRole("link", { name }).click();
   await page.getByRole("heading", { level: 1, name }).waitFor();
   await api("DELETE", `/v1/acl/token/${AccessorID}`, undefined, asManager);
-  await page.getByText("There is no such token").waitFor();
+  await page.getByText("This token does not exist").waitFor();
 });
 
 test("another token can be used, and without acl:write everything is read-only", async (context) => {
@@ -113,7 +113,7 @@ test("another token can be used, and without acl:write everything is read-only",
   await page.getByRole("button", { name: "Use this token" }).click();
   await page.getByRole("button", { name: "Use it" }).click();
   await page.getByText("You are logged in with this token.").waitFor();
-  await page.getByText("Only those who may change tokens see it.").waitFor();
+  await page.getByText("Hidden: requires acl:write.").waitFor();
   await page.getByText("Policy builtin/global-read-only").waitFor();
   assert.equal(await page.getByRole("button", { name: /Save|Delete|Clone|Use/ }).count(), 0);
   assert.ok(!page.url().includes(SecretID));
@@ -134,7 +134,7 @@ test("the anonymous token and the own one cannot be deleted", async (context) =>
   const own = await api("GET", "/v1/acl/token/self", undefined, asManager);
   await page.getByRole("navigation", { name: "Pages" }).getByRole("link", { name: "Tokens" }).click();
   await page.getByRole("row", { name: own.AccessorID }).getByRole("link").first().click();
-  await page.getByText("So it cannot be deleted.").waitFor();
+  await page.getByText("It cannot be deleted while you use it.").waitFor();
   await page.getByRole("button", { name: "Clone" }).waitFor();
   assert.equal(await page.getByRole("button", { name: "Delete" }).count(), 0);
 });

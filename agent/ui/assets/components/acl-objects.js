@@ -46,7 +46,7 @@ export class AclObjects {
     const title = this.heading(this.noun.replace(/^./, (first) => first.toUpperCase()));
     // With status 404, but 403 for tokens, as if the token of the page were wrong.
     if (live.error?.message.endsWith("does not exist: ACL not found")) {
-      return [title, notice("info", `There is no such ${this.noun}: it may have been deleted.`)];
+      return [title, notice("info", `This ${this.noun} does not exist. It may have been deleted.`)];
     }
     let isShown = false;
     const content = loaded(live, (data) => {
@@ -64,7 +64,7 @@ export class AclObjects {
     const { context, kind, noun } = this;
     const { list, id } = KINDS[kind];
     const { data } = await request("PUT", path`/v1/acl/${kind}`, { query: { dc: context.dc }, body });
-    context.say(`The ${noun} is created.`);
+    context.say(`Created the ${noun}.`);
     context.go(context.link("acls", list, data[id]), true);
     return data;
   }
@@ -76,7 +76,7 @@ export class AclObjects {
   async save(id, body) {
     const { context, kind, noun } = this;
     const { data } = await request("PUT", path`/v1/acl/${kind}/${id}`, { query: { dc: context.dc }, body });
-    context.say(`The ${noun} is saved.`);
+    context.say(`Saved the ${noun}.`);
     return data;
   }
 
@@ -98,7 +98,7 @@ export class AclObjects {
       action: `Delete ${noun}`,
       run: async () => {
         await request("DELETE", path`/v1/acl/${kind}/${id}`, { query: { dc: context.dc } });
-        context.say(`The ${noun} ${name} is deleted.`);
+        context.say(`Deleted the ${noun} ${name}.`);
         context.go(context.link("acls", KINDS[kind].list), true);
       },
     });

@@ -38,7 +38,7 @@ export class AclUsage {
       loaded(this.tokens, () => {
         const groups = this.groups(name);
         return groups.length === 0
-          ? h("p", { class: "empty" }, "Nothing uses it.")
+          ? h("p", { class: "empty" }, "Not in use.")
           : groups.map(([title, links]) =>
               h(
                 "p",
@@ -63,12 +63,12 @@ export class AclUsage {
    */
   warning(name) {
     if (!this.isKnown) {
-      return "Looking for who uses it…";
+      return "Checking where it is used…";
     }
     const groups = this.groups(name);
     return groups.length === 0
-      ? "Nothing uses it."
-      : `It is used by ${groups.map(([title]) => title).join(" and ")}, which lose what it allows.`;
+      ? "Not in use."
+      : `It is used by ${groups.map(([title]) => title).join(" and ")}, which will lose its permissions.`;
   }
 
   /**

@@ -54,8 +54,8 @@ export function createMethodForm(context, methods) {
         name: "type",
         choices: [
           ["kubernetes", "Kubernetes: service accounts"],
-          ["jwt", "JWT: programs with a token of an identity provider"],
-          ["oidc", "OpenID Connect: people who log in at an identity provider"],
+          ["jwt", "JWT: applications with a token from an identity provider"],
+          ["oidc", "OIDC: single sign-on for people"],
         ],
         value: base.Type,
         choose: types,
@@ -103,17 +103,17 @@ function common(base, state) {
     field("Display name", { input: { id: "method-display", name: "display", value: base.DisplayName } }),
     field("Description", { input: { id: "method-description", name: "description", value: base.Description } }),
     base.Type === "kubernetes" ? kubernetes(base, state) : settings(base, state),
-    field("Tokens expire after", {
-      hint: base.Type === "oidc" ? "Such as 90m or 8h." : "Such as 90m or 8h. Empty for never.",
+    field("Maximum token TTL", {
+      hint: base.Type === "oidc" ? "Such as 90m or 8h." : "Such as 90m or 8h. Leave empty for no expiration.",
       error: state.errorAt("method-ttl"),
       input: { id: "method-ttl", name: "ttl", value: base.MaxTokenTTL === "0s" ? "" : base.MaxTokenTTL },
     }),
-    field("Token names", {
+    field("Token name format", {
       hint: `With variables, such as \${auth_method_name}. Empty for the type and the name of the auth method.`,
       error: state.errorAt("method-names"),
       input: { id: "method-names", name: "names", value: base.TokenNameFormat ?? "", spellcheck: "false" },
     }),
-    checkbox("Tokens are valid in all datacenters", {
+    checkbox("Global tokens (valid in all datacenters)", {
       input: { id: "method-global", name: "global", checked: base.TokenLocality === "global" },
     }),
   ];
@@ -132,12 +132,12 @@ function kubernetes({ Config = {} }, state) {
     }),
     field("CA certificate", {
       tag: "textarea",
-      hint: "Of the API server, in PEM.",
+      hint: "The CA certificate of the API server, in PEM format.",
       error: state.errorAt("method-CACert"),
       input: { id: "method-CACert", name: "CACert", value: Config.CACert ?? "", required: true, spellcheck: "false" },
     }),
     field("Service account token", {
-      hint: "Of a service account that may create TokenReviews.",
+      hint: "The JWT of a service account that can create TokenReviews.",
       error: state.errorAt("method-ServiceAccountJWT"),
       input: {
         id: "method-ServiceAccountJWT",
@@ -158,7 +158,7 @@ function kubernetes({ Config = {} }, state) {
 function settings({ Type, Config }, state) {
   const needed =
     Type === "oidc"
-      ? "AllowedRedirectURIs must also be known to the provider."
+      ? "AllowedRedirectURIs must also be registered with the provider."
       : "The keys come from OIDCDiscoveryURL, JWKSURL or JWTValidationPubKeys.";
   return field("Settings", {
     tag: "textarea",
@@ -198,7 +198,7 @@ function parse(text) {
   try {
     return JSON.parse(text);
   } catch (error) {
-    throw new FieldError("method-config", `This is not JSON: ${error instanceof Error ? error.message : error}`);
+    throw new FieldError("method-config", `Invalid JSON: ${error instanceof Error ? error.message : error}`);
   }
 }
 

@@ -44,7 +44,7 @@ export class BindingRules {
       h(
         "p",
         { class: "detail" },
-        "Each rule that matches adds to what a token may do. Without a match, nobody can log in.",
+        "Each matching rule adds permissions to the token. A login that matches no rule is denied.",
       ),
       loaded(this.all, (rules) => this.list(rules, canWrite)),
       canWrite ? button("Add a binding rule", { onclick: () => this.edit({}) }) : null,
@@ -69,14 +69,14 @@ export class BindingRules {
       state: this.state,
       columns: [
         {
-          label: "Gives",
+          label: "Binds to",
           sort: text,
           cell: (rule) =>
             canWrite ? button(text(rule), { class: "as-link", onclick: () => this.edit(rule) }) : text(rule),
         },
         {
-          label: "To whom",
-          cell: (rule) => (rule.Selector ? h("code", null, rule.Selector) : "everybody who can log in"),
+          label: "Selector",
+          cell: (rule) => (rule.Selector ? h("code", null, rule.Selector) : "all identities"),
         },
         { label: "Description", cell: (rule) => rule.Description },
       ],
@@ -135,12 +135,12 @@ export class BindingRules {
         h(
           "p",
           null,
-          `Who logs in from then on does not get ${TYPES[BindType].toLowerCase()} ${BindName}. Tokens that exist keep it.`,
+          `New logins will no longer get the ${TYPES[BindType].toLowerCase()} ${BindName}. Existing tokens keep it.`,
         ),
       action: "Delete binding rule",
       run: async () => {
         await request("DELETE", path`/v1/acl/binding-rule/${ID}`, { query: { dc: this.context.dc } });
-        this.context.say("The binding rule is deleted.");
+        this.context.say("Deleted the binding rule.");
       },
     });
   }
@@ -152,7 +152,7 @@ export class BindingRules {
   fields(rule) {
     const { form } = this;
     return [
-      field("Gives", {
+      field("Binds to", {
         tag: "select",
         choices: Object.entries(TYPES).map(([type, label]) => h("option", { key: type, value: type }, label)),
         input: {
@@ -163,19 +163,19 @@ export class BindingRules {
         },
       }),
       field("Name", {
-        hint: `May have variables of the identity, such as \${serviceaccount.name} or \${value.name}.`,
+        hint: `Can contain identity attributes, such as \${serviceaccount.name} or \${value.name}.`,
         error: form.errorAt("rule-name"),
         input: { id: "rule-name", name: "name", value: rule.BindName ?? "", required: true, spellcheck: "false" },
       }),
       rule.BindType === "templated-policy"
-        ? field("Name for the template", {
-            hint: "Not all templates take one.",
+        ? field("Template variable", {
+            hint: "The name that the template applies to, if it takes one.",
             error: form.errorAt("rule-vars"),
             input: { id: "rule-vars", name: "vars", value: rule.BindVars?.name ?? "", spellcheck: "false" },
           })
         : null,
-      field("To whom", {
-        hint: 'A filter, such as serviceaccount.namespace == "default". Empty for everybody who can log in.',
+      field("Selector", {
+        hint: 'A filter, such as serviceaccount.namespace == "default". Leave empty to match all identities.',
         error: form.errorAt("rule-selector"),
         input: { id: "rule-selector", name: "selector", value: rule.Selector ?? "", spellcheck: "false" },
       }),
@@ -202,7 +202,7 @@ export class BindingRules {
     };
     const target = ID ? path`/v1/acl/binding-rule/${ID}` : "/v1/acl/binding-rule";
     await request("PUT", target, { query: { dc: this.context.dc }, body });
-    this.context.say("The binding rule is saved.");
+    this.context.say("Saved the binding rule.");
   }
 }
 

@@ -1,7 +1,7 @@
 /** Checks with what they answered. */
 
 import { plural } from "../lib/format.js";
-import { urgency, worst } from "../lib/health.js";
+import { count, isInMaintenance, urgency, worst } from "../lib/health.js";
 import { h } from "../lib/render.js";
 import { health } from "./parts.js";
 
@@ -24,6 +24,17 @@ export function checkSummary(counts) {
   const all = counts.critical + counts.warning + counts.passing;
   const share = counts[state] === all ? plural(all, "check") : `${counts[state]} of ${plural(all, "check")}`;
   return h("span", { class: "summary" }, health(state), " ", h("span", { class: "detail" }, share));
+}
+
+/**
+ * The status of a node or an instance, with a mark if it is in maintenance mode.
+ * @param {readonly Check[]} checks
+ */
+export function checkStatus(checks) {
+  return [
+    checkSummary(count(checks)),
+    isInMaintenance(checks) ? [" ", h("span", { class: "tag" }, "maintenance")] : null,
+  ];
 }
 
 /**

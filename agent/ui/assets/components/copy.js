@@ -25,6 +25,20 @@ export function copyable({ say }, text) {
 }
 
 /**
+ * A command line on a row of its own.
+ * @param {{say: Say}} context
+ * @param {string} text
+ */
+export function command({ say }, text) {
+  return h(
+    "div",
+    { class: "command" },
+    h("pre", null, h("code", null, text)),
+    button([icon("copy"), "Copy"], { "aria-label": `Copy ${text}`, onclick: () => copy(text, say) }),
+  );
+}
+
+/**
  * @param {string} text
  * @param {Say} say
  */

@@ -56,8 +56,8 @@ export class DraftForm {
       draft.isOutdated
         ? notice(
             "warning",
-            h("p", null, "Somebody else has changed this meanwhile. If you save, your version replaces theirs."),
-            button("Drop mine and show theirs", { onclick: reset }),
+            h("p", null, "Someone else has changed this while you were editing it. Saving overwrites their changes."),
+            button("Discard my changes", { onclick: reset }),
           )
         : null,
       options.fields(base, state),

@@ -2,6 +2,7 @@
 
 import { showJson } from "../lib/json.js";
 import { h } from "../lib/render.js";
+import { diff } from "./diff.js";
 import { GONE } from "./draft.js";
 import { jsonField } from "./json-field.js";
 import { focusSoon } from "./object-form.js";
@@ -81,16 +82,16 @@ function outdated(draft) {
       "p",
       { id: `${draft.id}-outdated`, tabindex: "-1" },
       isGone
-        ? "Somebody has deleted this while you were editing it. If you keep your version, saving creates it again."
-        : "Somebody has changed this while you were editing it. If you keep your version, saving replaces theirs.",
+        ? "Someone else has deleted this while you were editing it. If you keep your version, saving creates it again."
+        : "Someone else has changed this while you were editing it. If you keep your version, saving replaces theirs.",
     ),
     isGone
       ? null
       : h(
           "details",
           null,
-          h("summary", null, "Show their version"),
-          h("pre", null, showJson(JSON.parse(draft.current))),
+          h("summary", null, "Show differences"),
+          diff(showJson(JSON.parse(draft.current)), draft.json?.text ?? showJson(draft.form?.object)),
         ),
     h(
       "div",

@@ -33,14 +33,14 @@ export class FirstToken {
     return h(
       "details",
       { class: "first-token" },
-      h("summary", null, "This is a new cluster without any token"),
+      h("summary", null, "Bootstrap the ACL system of a new cluster"),
       h(
         "p",
         null,
-        "Then create the first token. It may do everything, and whoever is the first to reach the cluster can create it: do it soon.",
+        "The bootstrap token has full access. Anyone who can reach the cluster can create it, so do this now.",
       ),
       this.error === undefined ? null : refusal(this.error),
-      button("Create the first token", { "aria-disabled": String(this.isCreating), onclick: () => this.create() }),
+      button("Create the bootstrap token", { "aria-disabled": String(this.isCreating), onclick: () => this.create() }),
     );
   }
 
@@ -53,14 +53,17 @@ export class FirstToken {
     return h(
       "div",
       { created: (element) => element.querySelector("h1").focus() },
-      heading("The first token"),
-      notice("warning", "Store this secret in a safe place now. It is shown once, and without it nobody gets in."),
+      heading("Bootstrap token"),
+      notice(
+        "warning",
+        "Store this secret in a safe place now. It is shown only once, and it is the only way to manage ACLs.",
+      ),
       h("pre", null, h("code", null, created.SecretID)),
       h(
         "div",
         { class: "actions" },
         copyButton(created.SecretID, this.say),
-        button("It is stored: log in with it", { kind: "main", onclick: () => this.logIn(created) }),
+        button("I have stored it: log in", { kind: "main", onclick: () => this.logIn(created) }),
       ),
     );
   }
@@ -101,15 +104,15 @@ function refusal(error) {
   }
   return notice(
     "critical",
-    h("p", null, "The first token exists already. Log in with it, or with another one."),
+    h("p", null, "ACLs are already bootstrapped. Log in with an existing token."),
     h(
       "p",
       null,
-      "If nobody has one that may change ACLs, write ",
+      "If all tokens with acl:write are lost, write ",
       h("code", null, index),
       " into the file ",
       h("code", null, "acl-bootstrap-reset"),
-      " in the data folder of the leader, and try again.",
+      " in the data directory of the leader, and try again.",
     ),
   );
 }

@@ -12,11 +12,11 @@ const PAGES = [
   ["Overview", ["overview"]],
   ["Services", ["services"]],
   ["Nodes", ["nodes"]],
-  ["Keys", ["kv", ""]],
+  ["Key/Value", ["kv", ""]],
   ["Sessions", ["sessions"]],
   ["Intentions", ["intentions"]],
   ["Config entries", ["config"]],
-  ["Queries", ["queries"]],
+  ["Prepared queries", ["queries"]],
   ["Tokens", ["acls", "tokens"], true],
   ["Policies", ["acls", "policies"], true],
   ["Roles", ["acls", "roles"], true],
@@ -28,8 +28,7 @@ const PAGES = [
  * @property {string} dc
  * @property {string[]} segments The page that is open.
  * @property {string[]} datacenters
- * @property {boolean} isLost Whether the agent does not answer.
- * @property {boolean} hasLeader
+ * @property {import("../lib/leader.js").Leader} leader
  * @property {import("./access.js").Access} access
  * @property {number} opened How many pages were opened: each has elements of its own, with nothing typed into them.
  * @property {{text: string, isError: boolean} | undefined} message The result of the last action.
@@ -42,16 +41,19 @@ const PAGES = [
  */
 export function frame(state, page) {
   return [
-    h("a", { class: "skip", href: "#page" }, "Skip to the page"),
+    h("a", { class: "skip", href: "#page" }, "Skip to content"),
     h(
       "header",
       { class: "bar" },
       h(
         "a",
-        { class: "brand", href: address(state.dc, "overview") },
+        { class: "brand", href: address(state.dc) },
         h("img", { src: `${config.ContentPath}assets/icon.svg`, alt: "" }),
-        "Cluster",
+        "consulcluster",
       ),
+      config.Release
+        ? h("span", { class: "version", title: `Version of the agent ${config.NodeName}` }, config.Release)
+        : null,
       datacenter(state),
       state.access.bar(state.dc),
     ),
@@ -106,28 +108,41 @@ function datacenter({ dc, datacenters, go }) {
       class: "datacenter",
       "aria-label": "Datacenter",
       value: dc,
-      onchange: (event) => go(address(event.currentTarget.value, "overview")),
+      onchange: (event) => go(address(event.currentTarget.value)),
     },
     datacenters.map((name) => h("option", { key: name, value: name }, name)),
   );
 }
 
 /** @param {FrameState} state */
-function notices({ dc, segments, access, isLost, hasLeader }) {
-  return [
-    isLost
-      ? notice(
-          "critical",
-          "The agent does not answer. What you see may be out of date. The page tries again by itself.",
-        )
-      : null,
-    !isLost && !hasLeader
-      ? notice(
-          "critical",
-          "The cluster has no leader: nothing can be changed. ",
-          h("a", { href: address(dc, "overview") }, "What is wrong"),
-        )
-      : null,
-    segments[0] === "login" ? null : access.notice(),
-  ];
+function notices({ dc, segments, access, leader }) {
+  return [outage(dc, leader, segments[0] === "overview"), segments[0] === "login" ? null : access.notice()];
+}
+
+/**
+ * @param {string} dc
+ * @param {FrameState["leader"]} leader
+ * @param {boolean} isOverview The overview explains an outage itself.
+ */
+function outage(dc, { isAgentDown, isMissing, serverError }, isOverview) {
+  if (isAgentDown) {
+    return notice(
+      "critical",
+      h("strong", null, "The agent is not responding."),
+      " Data on this page may be stale. Retrying…",
+    );
+  }
+  if (isOverview || !(isMissing || serverError)) {
+    return null;
+  }
+  return notice(
+    "critical",
+    serverError
+      ? [h("strong", null, `No server of ${dc} can be reached.`), ` Data on this page may be stale (${serverError}). `]
+      : [
+          h("strong", null, "Stale data: the cluster has no leader."),
+          " This is the last state that a server knows. Writes fail until a leader is elected. ",
+        ],
+    h("a", { href: address(dc, "overview") }, "See the overview"),
+  );
 }

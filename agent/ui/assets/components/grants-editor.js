@@ -21,11 +21,11 @@ const REFUSAL = /^No such ACL|identity|templated policy/i;
 
 /** @type {Record<GrantKind, string>} */
 const HINTS = {
-  policy: "Allows what its rules say.",
-  role: "Allows what the role allows, now and later.",
-  service: "Allows what one service and its sidecar proxy need: to register themselves and to find others.",
-  node: "Allows what the agent of one node needs: to register the node and to find services.",
-  template: "Allows what is usual for a purpose.",
+  policy: "Grants the permissions in its rules.",
+  role: "Grants the permissions of the role, including later changes.",
+  service: "Lets a service and its sidecar proxy register and discover other services.",
+  node: "Lets an agent register its node and discover services.",
+  template: "Grants a predefined set of permissions for a common use case.",
 };
 
 export class GrantsEditor {
@@ -73,7 +73,7 @@ export class GrantsEditor {
       "fieldset",
       { class: "grants", key: "grants" },
       h("legend", null, "Grants"),
-      this.grants.length === 0 ? h("p", { class: "empty" }, "Nothing yet.") : null,
+      this.grants.length === 0 ? h("p", { class: "empty" }, "None.") : null,
       h(
         "ul",
         null,
@@ -170,7 +170,7 @@ export class GrantsEditor {
         : null,
       this.hasName ? this.nameField(error) : null,
       kind === "service" || kind === "template"
-        ? this.datacenterField("Only in datacenters", "All, or names with commas.")
+        ? this.datacenterField("Valid datacenters", "Comma-separated. Leave empty for all.")
         : null,
       kind === "node" ? this.datacenterField("In datacenter") : null,
       button([icon("add"), "Add"], { onclick: add }),

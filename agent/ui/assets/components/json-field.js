@@ -2,6 +2,7 @@
 
 import { parseJson, showJson } from "../lib/json.js";
 import { h } from "../lib/render.js";
+import { withLineNumbers } from "./line-numbers.js";
 import { button, field } from "./parts.js";
 import { TypedText } from "./typed-text.js";
 
@@ -36,6 +37,7 @@ export function jsonField(label, { id, json, hint, error }) {
     { class: "json", key: id },
     field(label, {
       tag: "textarea",
+      wrap: withLineNumbers,
       hint,
       error: json.error?.message ?? error,
       input: {

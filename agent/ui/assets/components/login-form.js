@@ -55,7 +55,7 @@ export class LoginForm {
       }),
       way === "token" ? this.tokenField() : this.methodFields(),
       checkbox("Keep me logged in on this computer", {
-        hint: "The token stays in this browser until you log out, also for others who use it. Otherwise it is forgotten with this tab.",
+        hint: "Stores the token in this browser until you log out. Otherwise it is removed when you close the tab.",
         input: {
           id: "login-keep",
           name: "keep",
@@ -84,12 +84,12 @@ export class LoginForm {
     const text = { autocomplete: "off", spellcheck: "false", autocapitalize: "off", required: true };
     return [
       field("Auth method", {
-        hint: "Its name in this cluster.",
+        hint: "The name of the auth method.",
         error: this.state.errorAt("login-method"),
         input: { id: "login-method", name: "method", ...text },
       }),
       field("JSON Web Token", {
-        hint: "From your identity provider, or of a Kubernetes service account.",
+        hint: "From your identity provider or a Kubernetes service account.",
         error: this.state.errorAt("login-bearer"),
         input: { id: "login-bearer", name: "bearer", type: "password", ...text },
       }),
@@ -116,7 +116,7 @@ export class LoginForm {
  */
 async function check(secret) {
   if (!PRINTABLE.test(secret)) {
-    throw new FieldError("login-secret", "This is not a token: it has spaces or characters that no token has.");
+    throw new FieldError("login-secret", "This is not a token: it contains spaces or invalid characters.");
   }
   try {
     const { data } = await get("/v1/acl/token/self", { secret });
@@ -129,7 +129,7 @@ async function check(secret) {
       );
     }
     if (isRefusal(error) && error.message.includes("must be bootstrapped")) {
-      throw new FieldError("login-secret", "This cluster has no token yet. The login page can create the first one.");
+      throw new FieldError("login-secret", "ACLs are not bootstrapped yet. You can bootstrap them on the login page.");
     }
     throw isRefusal(error) ? new FieldError("login-secret", error.message) : error;
   }

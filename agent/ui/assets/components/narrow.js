@@ -1,7 +1,7 @@
 /** A search for words and the choice of a state, for lists that are part of a page. */
 
 import { finds, parseWords, searchField, searchText, setSearchText } from "./search.js";
-import { chosenState, stateFilter } from "./state-filter.js";
+import { chosenStates, stateFilter } from "./state-filter.js";
 
 /** @typedef {import("./parts.js").Health} Health */
 
@@ -21,7 +21,7 @@ const SEARCHED_FROM = 8;
  */
 export function narrow(context, { label, hint, rows, texts, stateOf }) {
   const value = searchText(context);
-  const chosen = stateOf && chosenState(context);
+  const chosen = stateOf && chosenStates(context);
   if (rows.length < SEARCHED_FROM && value === "" && !chosen) {
     return { controls: null, rows };
   }
@@ -30,6 +30,6 @@ export function narrow(context, { label, hint, rows, texts, stateOf }) {
   const search = (/** @type {string} */ text) => setSearchText(context, text);
   return {
     controls: [searchField({ label, hint, value, search }), stateOf ? stateFilter(context, found.map(stateOf)) : null],
-    rows: chosen ? found.filter((row) => stateOf(row) === chosen) : found,
+    rows: chosen ? found.filter((row) => chosen.includes(stateOf(row))) : found,
   };
 }

@@ -97,7 +97,7 @@ export function radios(path, label, choices) {
         text,
       ),
     );
-    return group(label, { id, error: slot.errorOf(id) }, h("div", { class: "checks" }, inputs));
+    return group(label, { id, error: slot.errorOf(id) }, h("div", { class: "checkboxes" }, inputs));
   };
 }
 
@@ -137,7 +137,7 @@ export function checkbox(label, input) {
  * @param {{hint?: string}} [options]
  * @returns {FormField}
  */
-export function lines(path, label, { hint = "One in each line." } = {}) {
+export function lines(path, label, { hint = "One per line." } = {}) {
   return (slot) => {
     const id = slot.place(path);
     /** @type {string[]} */
@@ -189,7 +189,7 @@ export function anyOf(path, label, choices, { hint } = {}) {
         onchange: (event) => change(value, event.currentTarget.checked),
       }),
     );
-    return group(label, { id, hint, error: slot.errorOf(id) }, h("div", { class: "checks" }, boxes));
+    return group(label, { id, hint, error: slot.errorOf(id) }, h("div", { class: "checkboxes" }, boxes));
   };
 }
 
@@ -301,7 +301,7 @@ export function json(path, label, { hint } = {}) {
  * @param {{hint?: string}} [options]
  * @returns {FormField}
  */
-export function pairs(path, label, { hint = "One in each line, as name = value." } = {}) {
+export function pairs(path, label, { hint = "One per line, as name = value." } = {}) {
   return (slot) => {
     const id = slot.place(path);
     const typed = slot.typed(id, path, (update) => {

@@ -156,7 +156,7 @@ function keyField(slot, id, key, one, rename) {
 
 /** Instead of fields, if the value has another shape. */
 function onlyAsJson() {
-  return h("p", { class: "hint" }, "This part can only be changed as JSON.");
+  return h("p", { class: "hint" }, "This field can only be edited as JSON.");
 }
 
 /**

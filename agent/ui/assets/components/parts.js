@@ -70,12 +70,7 @@ export function loaded(live, view, missing = "There is no such page.") {
   if (live.error && (live.data === undefined || isOver)) {
     return failure(live.error, missing);
   }
-  return [view(/** @type {T} */ (live.data)), isEmpty(live.data) ? loginHint() : null];
-}
-
-/** @param {unknown} data A list, or an object with names. */
-function isEmpty(data) {
-  return typeof data === "object" && data !== null && Object.keys(data).length === 0;
+  return view(/** @type {T} */ (live.data));
 }
 
 /** The agent leaves out what one may not see: without a login, "nothing" can mean that. */
@@ -84,7 +79,7 @@ function loginHint() {
     ? h(
         "p",
         { class: "detail" },
-        "You are not logged in, and see only what everybody may see. ",
+        "You are not logged in, so ACLs may hide it. ",
         h("a", { href: loginAddress() }, "Log in"),
       )
     : null;
@@ -107,12 +102,16 @@ export function failure(error, missing) {
   if (status === 403 && config.ACLsEnabled && !token()) {
     return notice(
       "warning",
-      h("p", null, "This needs a token. ", h("a", { href: loginAddress() }, "Log in")),
+      h("p", null, "This requires a token. ", h("a", { href: loginAddress() }, "Log in")),
       h("p", { class: "detail" }, message),
     );
   }
   if (status === 403) {
-    return notice("warning", h("p", null, "Your token does not allow this."), h("p", { class: "detail" }, message));
+    return notice(
+      "warning",
+      h("p", null, "Your token lacks a permission that this requires."),
+      h("p", { class: "detail" }, message),
+    );
   }
   return notice("critical", message);
 }
@@ -131,20 +130,23 @@ export function button(label, { kind = "plain", ...props }) {
  * @param {object} options
  * @param {"input" | "textarea" | "select"} [options.tag]
  * @param {Children} [options.choices] The options of a list.
+ * @param {(input: import("../lib/render.js").VNode) => Children} [options.wrap] Puts something around the input.
  * @param {string} [options.hint]
  * @param {string} [options.error]
  * @param {Props & {id: string}} options.input Its attributes.
  */
-export function field(label, { tag = "input", choices, hint, error, input }) {
+export function field(label, { tag = "input", choices, wrap = (element) => element, hint, error, input }) {
   const described = [hint && `${input.id}-hint`, error && `${input.id}-error`].filter(Boolean).join(" ");
   return h(
     "div",
     { class: "field", key: input.id },
     h("label", { for: input.id }, label),
-    h(
-      tag,
-      { "aria-describedby": described || undefined, "aria-invalid": error ? "true" : undefined, ...input },
-      choices,
+    wrap(
+      h(
+        tag,
+        { "aria-describedby": described || undefined, "aria-invalid": error ? "true" : undefined, ...input },
+        choices,
+      ),
     ),
     hint ? h("p", { class: "hint", id: `${input.id}-hint` }, hint) : null,
     error ? h("p", { class: "error", id: `${input.id}-error`, role: "alert" }, error) : null,

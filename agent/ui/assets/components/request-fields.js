@@ -17,11 +17,11 @@ export function requestFields(path) {
       [
         ["PathPrefix", "starts with"],
         ["PathExact", "is"],
-        ["PathRegex", "matches the expression"],
+        ["PathRegex", "matches regex"],
       ],
       { none: "any" },
     ),
-    anyOf(`${path}.Methods`, "Methods", METHODS, { hint: "None means all." }),
+    anyOf(`${path}.Methods`, "Methods", METHODS, { hint: "Select none to match all methods." }),
     list(`${path}.Header`, "Headers", {
       one: "header",
       fresh: { Name: "", Present: true },
@@ -33,10 +33,10 @@ export function requestFields(path) {
           ["Prefix", "starts with"],
           ["Suffix", "ends with"],
           ["Contains", "contains"],
-          ["Regex", "matches the expression"],
+          ["Regex", "matches regex"],
         ]),
-        flag("Invert", "The opposite: all other requests"),
-        flag("IgnoreCase", "Upper and lower case are the same"),
+        flag("Invert", "Invert the match"),
+        flag("IgnoreCase", "Ignore case"),
       ],
     }),
   ];

@@ -83,7 +83,7 @@ export class SearchedList {
       changed: () => {
         const message = live.error?.message ?? "";
         const isRefused = message.startsWith(REFUSAL);
-        this.refusal = isRefused ? `The agent cannot read this expression: ${message.slice(REFUSAL.length)}` : "";
+        this.refusal = isRefused ? `Invalid filter: ${message.slice(REFUSAL.length)}` : "";
         if (isRefused) {
           // The same expression would be refused again.
           asking.abort();

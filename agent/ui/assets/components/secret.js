@@ -22,7 +22,7 @@ export class Secret {
   /** @param {string} secret */
   view(secret) {
     if (secret === HIDDEN) {
-      return "Only those who may change tokens see it.";
+      return "Hidden: requires acl:write.";
     }
     const toggle = () => {
       this.isShown = !this.isShown;

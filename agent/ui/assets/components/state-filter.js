@@ -11,11 +11,12 @@ import { icon } from "./icons.js";
 const OPTION = "status";
 
 /**
- * The state that is chosen in the address, if any.
+ * The states that are chosen in the address, separated by commas; undefined for all.
  * @param {import("../lib/page.js").Context} context
  */
-export function chosenState(context) {
-  return STATES.find((state) => state === context.option(OPTION));
+export function chosenStates(context) {
+  const chosen = STATES.filter((state) => context.option(OPTION).split(",").includes(state));
+  return chosen.length > 0 ? chosen : undefined;
 }
 
 /**
@@ -23,8 +24,8 @@ export function chosenState(context) {
  * @param {readonly Health[]} states Those of all entries.
  */
 export function stateFilter(context, states) {
-  const chosen = chosenState(context);
-  const present = STATES.filter((state) => state === chosen || states.includes(state));
+  const chosen = chosenStates(context);
+  const present = STATES.filter((state) => chosen?.includes(state) || states.includes(state));
   return h(
     "div",
     { class: "states", role: "group", "aria-label": "Status" },
@@ -33,7 +34,7 @@ export function stateFilter(context, states) {
       choice(
         context,
         state,
-        state === chosen,
+        chosen?.includes(state) ?? false,
         state === "unknown" ? "no checks" : state,
         states.filter((one) => one === state).length,
       ),

@@ -45,12 +45,12 @@ export function createForm(context, tokens) {
       description(base),
       grants.view(base, state.errorAt(NAME_ID)),
       field("Expires after", {
-        hint: "Such as 90m or 720h. Empty for never.",
+        hint: "Such as 90m or 720h. Leave empty for no expiration.",
         error: state.errorAt("token-ttl"),
         input: { id: "token-ttl", name: "ttl", autocomplete: "off" },
       }),
-      checkbox("Only in this datacenter", {
-        hint: "A local token is not copied to other datacenters.",
+      checkbox("Local token", {
+        hint: "A local token is valid only in this datacenter, and is not replicated.",
         input: { id: "token-local", name: "local" },
       }),
     ],

@@ -62,6 +62,7 @@
  * @property {string} Node
  * @property {string} Address
  * @property {Record<string, string> | null} Meta
+ * @property {string} [Release] The version of its agent; missing if gossip does not know the node.
  * @property {Service[]} Services
  * @property {import("./health.js").Check[]} Checks Of the node and its services.
  */

@@ -7,7 +7,7 @@
  * @property {string} LocalDatacenter
  * @property {string} PrimaryDatacenter
  * @property {string} [NodeName] The agent that serves the page.
- * @property {string} [Version]
+ * @property {string} [Release] The version of that agent.
  * @property {string} [DNSDomain] What names in DNS end with; `consul` unless the agent says otherwise.
  * @property {{dashboard_url_templates?: Record<string, string>}} [UIConfig]
  */

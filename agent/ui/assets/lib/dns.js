@@ -2,21 +2,27 @@
 
 import { config } from "./config.js";
 
-const LABEL = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i;
+/** What resolvers pass on unchanged. */
+const LABEL = /^[\w-]{1,63}$/;
+const NAME_LENGTH_MAX = 253;
+
+/** Stands in place of a DNS name that does not exist. */
+export const NO_DNS_NAME = "none (the name is not valid in DNS)";
 
 /**
- * Such as `web.service.consul`; empty if a part of it is not allowed in the name of a host.
+ * Such as `web.service.consul`; empty if there is no such name. Nodes and tags may contain dots, services may not.
  * @param {string} dc
  * @param {"service" | "node"} type
  * @param {string} name
  * @param {string} [tag]
  */
 export function dnsName(dc, type, name, tag) {
-  const own = tag === undefined ? [name] : [tag, name];
+  const own = [...(tag?.split(".") ?? []), ...(type === "node" ? name.split(".") : [name])];
   if (!own.every((label) => LABEL.test(label))) {
     return "";
   }
   // Without the datacenter, the name is looked up in that of the agent that is asked.
   const place = dc === config.LocalDatacenter ? [] : [dc];
-  return [...own, type, ...place, config.DNSDomain ?? "consul"].join(".");
+  const whole = [...own, type, ...place, config.DNSDomain ?? "consul"].join(".");
+  return whole.length <= NAME_LENGTH_MAX ? whole : "";
 }

@@ -13,6 +13,10 @@ const SOURCES = new Map([
  * @param {Record<string, string>} [meta]
  */
 export function managedBy(meta) {
-  const source = meta?.["external-source"] ?? "";
+  return sourceName(meta?.["external-source"] ?? "");
+}
+
+/** @param {string} source A value of the metadata key `external-source`. */
+export function sourceName(source) {
   return SOURCES.get(source) ?? source;
 }

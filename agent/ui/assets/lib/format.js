@@ -77,3 +77,14 @@ export function milliseconds(seconds) {
   const ms = seconds * 1_000;
   return `${ms.toFixed(ms < 10 ? 2 : 0)} ms`;
 }
+
+/** Stands for a value that is not known. */
+export const UNKNOWN = "–";
+
+/**
+ * The version of an agent.
+ * @param {string} [release] Empty for an agent that does not announce one; undefined if no agent is known.
+ */
+export function version(release) {
+  return release === undefined ? UNKNOWN : release || "0.2.0 or older";
+}

@@ -62,3 +62,11 @@ export function worst({ critical, warning, passing }) {
 export function urgency(state) {
   return STATES.indexOf(state);
 }
+
+/**
+ * Whether a node or an instance with these checks is in maintenance mode.
+ * @param {readonly Check[]} checks
+ */
+export function isInMaintenance(checks) {
+  return checks.some(({ CheckID }) => CheckID === "_node_maintenance" || CheckID.startsWith("_service_maintenance:"));
+}

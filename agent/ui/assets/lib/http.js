@@ -5,6 +5,20 @@ import { endToken, token } from "./token.js";
 /** What the agent answers to a token that it does not know, or no longer. */
 const UNKNOWN_TOKEN = "ACL not found";
 
+/** Whether reads may be answered without a leader. */
+let isStale = false;
+
+/** Has the event `change` when reads begin or cease to be stale reads. */
+export const staleness = new EventTarget();
+
+/** @param {boolean} isAllowed */
+export function allowStale(isAllowed) {
+  if (isAllowed !== isStale) {
+    isStale = isAllowed;
+    staleness.dispatchEvent(new Event("change"));
+  }
+}
+
 /** An answer that is not a success, or none at all. */
 export class ApiError extends Error {
   /**
@@ -53,7 +67,7 @@ export function path(texts, ...values) {
 export function encode(value) {
   if (value === "." || value === "..") {
     // Browsers resolve these, even when they are encoded, and would ask for something else.
-    throw new ApiError(0, `A browser cannot ask for the name "${value}". Use the command line for it.`);
+    throw new ApiError(0, `A browser cannot request the name "${value}". Use the command line for it.`);
   }
   return encodeURIComponent(value);
 }
@@ -90,7 +104,7 @@ export async function find(path, options) {
  */
 export async function request(method, path, { query = {}, body, signal, decode, reads, secret } = {}) {
   const used = secret ?? token()?.secret ?? "";
-  const response = await answer(path + search(query), {
+  const response = await answer(path + search({ ...query, stale: isStale && method === "GET" }), {
     method,
     headers: headers(method, used),
     body: encodeBody(body),
@@ -123,7 +137,7 @@ async function answer(url, init) {
     if (init.signal?.aborted && !isTimeout) {
       throw error;
     }
-    throw new ApiError(0, "The agent does not answer.");
+    throw new ApiError(0, "The agent is not responding.");
   }
 }
 

@@ -12,8 +12,8 @@ const INDENTED_LEVELS = 32;
 /** How much of the text an error shows. */
 const FOUND_MAX = 20;
 
-/** Where a text is not JSON. */
-export class JsonError extends Error {
+/** A syntax error, with its place in the text. */
+export class TextError extends Error {
   /**
    * @param {string} text
    * @param {number} at The position in the text.
@@ -31,7 +31,7 @@ export class JsonError extends Error {
 /**
  * Puts each value on a line of its own.
  * @param {string} text
- * @throws {JsonError}
+ * @throws {TextError}
  */
 export function formatJson(text) {
   /** The brackets that will close what is open. @type {string[]} */
@@ -67,13 +67,13 @@ export function formatJson(text) {
       expected = open.length > 0 ? "comma" : "end";
     } else if ((takesName || takesValue) && token.startsWith('"')) {
       const problem = token === '"' ? "does not end on its line" : "contains something that needs a correct escape";
-      throw new JsonError(text, at, `this string ${problem}`);
+      throw new TextError(text, at, `this string ${problem}`);
     } else {
-      throw new JsonError(text, at, `expected ${describe(expected, closing)}, found ${shorten(token)}`);
+      throw new TextError(text, at, `expected ${describe(expected, closing)}, found ${shorten(token)}`);
     }
   }
   if (expected !== "end") {
-    throw new JsonError(text, text.length, `expected ${describe(expected, open.at(-1))}, but the text ends`);
+    throw new TextError(text, text.length, `expected ${describe(expected, open.at(-1))}, but the text ends`);
   }
   return result;
 }
@@ -105,11 +105,11 @@ function findError(text) {
   try {
     formatJson(text);
   } catch (error) {
-    if (error instanceof JsonError) {
+    if (error instanceof TextError) {
       return error;
     }
   }
-  return new JsonError(text, 0, "this is not JSON");
+  return new TextError(text, 0, "this is not JSON");
 }
 
 /** @param {string} text */

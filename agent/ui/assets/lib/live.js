@@ -5,7 +5,7 @@
  * tabs hold none, and one tab at most `HELD_MAX`; further queries of a page ask again at an interval.
  */
 
-import { ApiError, get } from "./http.js";
+import { ApiError, get, staleness } from "./http.js";
 
 const HELD_MAX = 2;
 /** How long a query is held. */
@@ -32,6 +32,8 @@ export class Live {
   error;
   /** Whether the last answer lacks what the token may not read. */
   isFiltered = false;
+  /** Ends the current request or pause. @private */
+  waking = new AbortController();
 
   /**
    * Asks until the signal ends it.
@@ -46,7 +48,14 @@ export class Live {
   constructor(path, options) {
     this.path = path;
     this.options = options;
+    // Without a leader, a request that is not a stale read only waits for one.
+    staleness.addEventListener("change", () => this.refresh(), { signal: options.signal });
     this.run();
+  }
+
+  /** Asks again at once. */
+  refresh() {
+    this.waking.abort();
   }
 
   /** @private */
@@ -56,17 +65,22 @@ export class Live {
     let pause = RETRY_MS;
     while (!signal.aborted) {
       await visible(signal);
+      if (this.waking.signal.aborted) {
+        this.waking = new AbortController();
+        index = 0;
+      }
+      const until = AbortSignal.any([signal, this.waking.signal]);
       const holds = every === undefined && index > 0 && held < HELD_MAX;
       held += holds ? 1 : 0;
       try {
-        const next = await this.ask(holds ? index : 0);
+        const next = await this.ask(holds ? index : 0, until);
         pause = RETRY_MS;
         // An index that goes backwards belongs to another state: start again.
         index = next === undefined || next < index ? 0 : next;
         if (every !== undefined || next === undefined || (!holds && held >= HELD_MAX)) {
-          await sleep(every ?? INTERVAL_MS, signal);
+          await sleep(every ?? INTERVAL_MS, until);
         } else if (holds) {
-          await sleep(PAUSE_MS, signal);
+          await sleep(PAUSE_MS, until);
         }
       } catch (error) {
         if (signal.aborted) {
@@ -77,7 +91,7 @@ export class Live {
           this.error = error;
           this.options.changed();
         }
-        await sleep(pause, signal);
+        await sleep(pause, until);
         pause = Math.min(2 * pause, INTERVAL_MS);
       } finally {
         held -= holds ? 1 : 0;
@@ -88,9 +102,10 @@ export class Live {
   /**
    * @private
    * @param {number} index 0 for an answer at once.
+   * @param {AbortSignal} signal
    */
-  async ask(index) {
-    const { signal, query, decode, changed } = this.options;
+  async ask(index, signal) {
+    const { query, decode, changed } = this.options;
     const blocking = index > 0 ? { index, wait: `${HOLD_SECONDS}s` } : {};
     const limit = ANSWER_MS + (index > 0 ? 1_100 * HOLD_SECONDS : 0);
     const hidden = whenHidden(signal);
@@ -124,7 +139,7 @@ export function sleep(ms, signal) {
       signal.removeEventListener("abort", done);
       resolve();
     };
-    const timer = setTimeout(done, ms);
+    const timer = setTimeout(done, signal.aborted ? 0 : ms);
     signal.addEventListener("abort", done);
   });
 }

@@ -1,7 +1,7 @@
 /** What the token of this page may do, so that the page offers only that. */
 
 import { config } from "./config.js";
-import { request } from "./http.js";
+import { ApiError, request } from "./http.js";
 import { onTokenChange } from "./token.js";
 
 /**
@@ -13,6 +13,8 @@ import { onTokenChange } from "./token.js";
 
 /** How many rights the agent tells at once. */
 const ASKED_MAX = 64;
+/** Pause before asking again while the agent or the servers are down. */
+const RETRY_MS = 2_000;
 
 /** Answers by question. @type {Map<string, Promise<boolean>>} */
 const known = new Map();
@@ -75,7 +77,11 @@ async function ask(asked) {
   try {
     const body = asked.map((one) => one.right);
     rights = (await request("POST", "/v1/internal/acl/authorize", { body, reads: true })).data;
-  } catch {
+  } catch (error) {
+    if (error instanceof ApiError && (error.status === 0 || error.status >= 500)) {
+      setTimeout(ask, RETRY_MS, asked);
+      return;
+    }
     // The page offers nothing that it cannot know to be allowed, and asks again next time.
     known.clear();
   }

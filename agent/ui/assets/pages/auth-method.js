@@ -50,9 +50,9 @@ function show({ DisplayName, Description, MaxTokenTTL, TokenLocality, TokenNameF
     facts([
       ["Display name", DisplayName],
       ["Description", Description],
-      ["Tokens expire after", MaxTokenTTL === "0s" ? "never" : MaxTokenTTL],
-      ["Scope of its tokens", TokenLocality],
-      ["Names of its tokens", TokenNameFormat],
+      ["Maximum token TTL", MaxTokenTTL === "0s" ? "never" : MaxTokenTTL],
+      ["Token locality", TokenLocality],
+      ["Token name format", TokenNameFormat],
     ]),
     h("pre", null, h("code", null, JSON.stringify(settings, undefined, 2))),
   ];

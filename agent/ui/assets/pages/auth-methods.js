@@ -57,7 +57,7 @@ function show(context, all, state) {
     rows: all,
     key: (method) => method.Name,
     empty:
-      "There are no auth methods. With one, a JSON Web Token of an identity provider or of Kubernetes is exchanged for an ACL token.",
+      "There are no auth methods. An auth method exchanges a JWT from an identity provider or Kubernetes for an ACL token.",
     state,
     columns: [
       {
@@ -68,7 +68,7 @@ function show(context, all, state) {
       },
       { label: "Type", sort: (method) => method.Type, cell: (method) => method.Type },
       { label: "Description", sort: (method) => method.Description, cell: (method) => method.Description },
-      { label: "Scope of its tokens", sort: (method) => method.TokenLocality, cell: (method) => method.TokenLocality },
+      { label: "Token locality", sort: (method) => method.TokenLocality, cell: (method) => method.TokenLocality },
     ],
   });
 }

@@ -1,5 +1,6 @@
 /** The list of config entries. */
 
+import { hidden, nothing } from "../components/hidden.js";
 import { heading, loaded } from "../components/parts.js";
 import { SearchedList } from "../components/searched-list.js";
 import { ServiceNames } from "../components/service-names.js";
@@ -39,7 +40,7 @@ export default function configEntries(context) {
       h(
         "div",
         { class: "filters" },
-        list.field("Search config entries", 'Words, or an expression such as Protocol == "http"'),
+        list.field("Search config entries", 'Text, or a filter such as Protocol == "http"'),
         kindFilter(context, list.live.data ?? []),
       ),
       list.refusal ? null : loaded(list.live, (all) => show(context, list, all, state)),
@@ -75,21 +76,27 @@ function kindFilter(context, entries) {
 function show(context, list, all, state) {
   const kind = context.option("kind");
   const found = list.found(all, (entry) => [entry.Kind, nameOf(entry), summary(entry), managedBy(entry.Meta)]);
-  return table({
-    label: "Config entries",
-    rows: kind ? found.filter((entry) => entry.Kind === kind) : found,
-    key: (entry) => `${entry.Kind}/${nameOf(entry)}`,
-    empty: list.text || kind ? "Nothing matches." : "There is no config entry that you can see.",
-    state,
-    columns: [
-      {
-        label: "Name",
-        sort: nameOf,
-        cell: (entry) => h("a", { href: context.link("config", entry.Kind, nameOf(entry)) }, nameOf(entry)),
-      },
-      { label: "Kind", sort: (entry) => entry.Kind, cell: (entry) => entry.Kind },
-      { label: "Summary", cell: summary },
-      { label: "Managed by", sort: (entry) => managedBy(entry.Meta), cell: (entry) => managedBy(entry.Meta) },
-    ],
-  });
+  return [
+    hidden(list.live, "config entries", "service:read"),
+    table({
+      label: "Config entries",
+      rows: kind ? found.filter((entry) => entry.Kind === kind) : found,
+      key: (entry) => `${entry.Kind}/${nameOf(entry)}`,
+      empty:
+        list.text || kind
+          ? "No config entry matches."
+          : nothing(list.live, "config entries", "There are no config entries."),
+      state,
+      columns: [
+        {
+          label: "Name",
+          sort: nameOf,
+          cell: (entry) => h("a", { href: context.link("config", entry.Kind, nameOf(entry)) }, nameOf(entry)),
+        },
+        { label: "Kind", sort: (entry) => entry.Kind, cell: (entry) => entry.Kind },
+        { label: "Summary", cell: summary },
+        { label: "Managed by", sort: (entry) => managedBy(entry.Meta), cell: (entry) => managedBy(entry.Meta) },
+      ],
+    }),
+  ];
 }

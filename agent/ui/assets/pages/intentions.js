@@ -20,6 +20,6 @@ export default function intentions(context) {
     ? oneIntention(context, services)
     : {
         title: () => "Not found",
-        view: () => [heading("Not found"), notice("info", "This is no intention's address.")],
+        view: () => [heading("Not found"), notice("info", "There is no intention at this address.")],
       };
 }

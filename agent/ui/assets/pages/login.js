@@ -59,7 +59,7 @@ function comeBack(context, form) {
   let error;
   const finish = async () => {
     const begun = takeBegun();
-    const from = begun?.from ?? context.link("overview");
+    const from = begun?.from ?? context.link();
     try {
       const next = await complete(begun, new URLSearchParams(location.search));
       history.replaceState(history.state, "", from);
@@ -93,7 +93,7 @@ function origin(context) {
   const from = context.option("from");
   const target = from !== "" && URL.canParse(from, location.origin) ? new URL(from, location.origin) : undefined;
   const isOurs = target?.origin === location.origin && target.pathname.startsWith(config.ContentPath);
-  return isOurs ? target.href : context.link("overview");
+  return isOurs ? target.href : context.link();
 }
 
 /**

@@ -1,13 +1,14 @@
 /** All nodes: which of them need attention, and which leads. */
 
-import { checkSummary } from "../components/checks.js";
-import { hidden } from "../components/hidden.js";
+import { checkStatus } from "../components/checks.js";
+import { hidden, nothing } from "../components/hidden.js";
 import { icon } from "../components/icons.js";
 import { heading, loaded } from "../components/parts.js";
 import { SearchedList } from "../components/searched-list.js";
-import { chosenState, stateFilter } from "../components/state-filter.js";
+import { chosenStates, stateFilter } from "../components/state-filter.js";
 import { SharedTableState, table } from "../components/table.js";
 import { hostPort } from "../lib/catalog.js";
+import { version } from "../lib/format.js";
 import { count, urgency, worst } from "../lib/health.js";
 import { h } from "../lib/render.js";
 
@@ -22,7 +23,7 @@ const LEADER_MS = 5_000;
  */
 export default function nodes(context) {
   /** @type {SearchedList<NodeInfo>} */
-  const list = new SearchedList(context, "/v1/internal/ui/nodes", { summary: true });
+  const list = new SearchedList(context, "/v1/internal/ui/nodes", { summary: true, release: true });
   /** @type {import("../lib/live.js").Live<string>} */
   const leader = context.live("/v1/status/leader", {}, LEADER_MS);
   const state = new SharedTableState(context, "Status");
@@ -30,7 +31,7 @@ export default function nodes(context) {
     title: () => "Nodes",
     view: () => [
       heading("Nodes"),
-      list.field("Search nodes", 'Name, address, or an expression such as Meta.rack == "r1"'),
+      list.field("Search nodes", 'Name, address, or a filter such as Meta.rack == "r1"'),
       list.refusal ? null : loaded(list.live, (all) => show(context, list, all, leader.data ?? "", state)),
     ],
   };
@@ -45,25 +46,25 @@ export default function nodes(context) {
  */
 function show(context, list, all, leader, state) {
   const found = list.found(all, ({ Node, Address, Meta }) => [Node, Address, ...Object.values(Meta ?? {})]);
-  const chosen = chosenState(context);
+  const chosen = chosenStates(context);
   return [
-    hidden(list.live, "nodes"),
+    hidden(list.live, "nodes", "node:read"),
     stateFilter(context, found.map(stateOf)),
     table({
       label: "Nodes",
-      rows: chosen ? found.filter((node) => stateOf(node) === chosen) : found,
+      rows: chosen ? found.filter((node) => chosen.includes(stateOf(node))) : found,
       key: (node) => node.Node,
-      empty: "No node matches.",
+      empty: nothing(list.live, "matching nodes", "No node matches."),
       state,
       columns: [
         { label: "Name", sort: (node) => node.Node, cell: (node) => name(context, node, leader) },
         {
           label: "Status",
           sort: (node) => urgency(stateOf(node)),
-          cell: (node) => checkSummary(count(own(node))),
+          cell: (node) => checkStatus(own(node)),
         },
         { label: "Address", sort: (node) => node.Address, cell: (node) => h("span", { class: "code" }, node.Address) },
-        { label: "Version", sort: version, cell: version },
+        { label: "Version", sort: (node) => version(node.Release), cell: (node) => version(node.Release) },
         {
           label: "Services",
           kind: "number",
@@ -86,11 +87,6 @@ function own({ Checks }) {
 /** @param {NodeInfo} node */
 function stateOf(node) {
   return worst(count(own(node)));
-}
-
-/** @param {NodeInfo} node */
-function version({ Meta }) {
-  return Meta?.["consul-version"] ?? "";
 }
 
 /**

@@ -1,37 +1,32 @@
-/** Whether the cluster is healthy, what is wrong and what to do, and how the cluster was formed. */
+/** The health of the cluster and of the catalog, each problem with its remedy, and the history of the servers. */
 
-import { icon } from "../components/icons.js";
-import { exactTime, facts, heading, health, loaded, notice, section, time } from "../components/parts.js";
-import { TableState, table } from "../components/table.js";
-import { number, plural } from "../lib/format.js";
+import { facts, heading, health, loaded, notice, section, time } from "../components/parts.js";
+import { TableState } from "../components/table.js";
+import { config } from "../lib/config.js";
+import { number, UNKNOWN } from "../lib/format.js";
 import { h } from "../lib/render.js";
+import { loginAddress } from "../lib/routes.js";
+import { token } from "../lib/token.js";
+import { catalogCards, catalogVerdict } from "./overview/catalog.js";
+import { timeline } from "./overview/history.js";
+import { problemList } from "./overview/problems.js";
+import { serverTable } from "./overview/servers.js";
 
 /** @typedef {import("../lib/page.js").Context} Context */
 
 /**
- * @typedef {object} Server
- * @property {string} Name
- * @property {string} Address
- * @property {string} Version
- * @property {"leader" | "voter" | "non-voter"} Status
- * @property {boolean} Healthy
- * @property {string} LastContact
- * @property {number} LastIndex
- * @property {string} StableSince
- * @property {boolean} Bootstrap
- */
-
-/**
  * @typedef {object} Cluster
  * @property {string} ClusterID
+ * @property {string} Datacenter That of the agent, whichever was asked for.
  * @property {string} Leader
  * @property {number} Voters
  * @property {number} Quorum
  * @property {number} FailureTolerance
- * @property {Server[]} Servers
- * @property {{Severity: "critical" | "warning", What: string, Remedy: string}[]} Problems
+ * @property {import("./overview/servers.js").Server[]} Servers
+ * @property {import("./overview/catalog.js").Catalog | null} Catalog
+ * @property {import("./overview/problems.js").Problem[]} Problems
  * @property {{Name: string, ExpiresAt: string}[]} Certificates
- * @property {{At: string, Text: string, Evidence: string}[]} History
+ * @property {import("./overview/history.js").Step[]} History
  */
 
 const REFRESH_MS = 2_000;
@@ -41,111 +36,102 @@ const REFRESH_MS = 2_000;
  * @returns {import("../lib/page.js").Page}
  */
 export default function overview(context) {
+  const title = () => "Overview";
+  if (context.dc !== config.LocalDatacenter) {
+    return { title, view: () => [heading("Overview"), otherDatacenter(context)] };
+  }
   /** @type {import("../lib/live.js").Live<Cluster>} */
   const cluster = context.live("/v1/internal/ui/cluster", {}, REFRESH_MS);
   const servers = new TableState(context.update);
   return {
-    title: () => "Overview",
-    view: () => [heading("Overview"), loaded(cluster, (data) => show(context, data, servers))],
+    title,
+    view: () => [
+      heading("Overview"),
+      cluster.error?.status === 403 && !cluster.error.isUnknownToken
+        ? forbidden(context)
+        : loaded(cluster, (data) => show(context, data, servers, cluster.error)),
+    ],
   };
+}
+
+/** @param {Context} context */
+function otherDatacenter(context) {
+  const text = `This agent is in ${config.LocalDatacenter}. For the overview of ${context.dc}, open the interface of an agent there.`;
+  return notice("info", h("p", null, text), elsewhere(context));
+}
+
+/** @param {Context} context */
+function forbidden(context) {
+  const login = token() ? ", which your token lacks." : [". ", h("a", { href: loginAddress() }, "Log in")];
+  return notice(
+    "info",
+    h("p", null, "The overview requires ", h("code", null, "operator:read"), login),
+    elsewhere(context),
+  );
+}
+
+/** @param {Context} context */
+function elsewhere(context) {
+  const link = (/** @type {string} */ page) => h("a", { href: context.link(page) }, page);
+  return h("p", null, "You can still browse ", link("services"), " and ", link("nodes"), ".");
 }
 
 /**
  * @param {Context} context
  * @param {Cluster} cluster
  * @param {TableState} state
+ * @param {import("../lib/http.js").ApiError} [error] Of the last request, if `cluster` is older.
  */
-function show(context, cluster, state) {
+function show(context, cluster, state, error) {
   return [
-    cluster.Problems.length === 0 ? notice("info", health("passing", "Nothing is wrong.")) : null,
-    cluster.Problems.map((problem) =>
-      notice(problem.Severity, h("p", null, h("strong", null, problem.What)), h("p", null, problem.Remedy)),
-    ),
-    facts([
-      ["Leader", cluster.Leader || "none"],
-      ["Voters", `${cluster.Voters}, of which ${cluster.Quorum} must agree`],
-      ["Servers that may fail", number(cluster.FailureTolerance)],
-      ["Cluster", h("span", { class: "code" }, cluster.ClusterID)],
-    ]),
-    section(
-      "Servers",
-      table({
-        label: "Servers",
-        rows: cluster.Servers,
-        key: (server) => server.Name,
-        empty: "No server is known.",
-        state,
-        columns: [
-          {
-            label: "Name",
-            sort: (server) => server.Name,
-            cell: (server) => h("a", { href: context.link("nodes", server.Name) }, server.Name),
-          },
-          {
-            label: "Health",
-            sort: (server) => Number(server.Healthy),
-            cell: (server) => health(server.Healthy ? "passing" : "critical", server.Healthy ? "healthy" : "unhealthy"),
-          },
-          { label: "Role", sort: (server) => server.Status, cell: role },
-          {
-            label: "Last contact",
-            kind: "number",
-            cell: (server) => (server.Status === "leader" ? "–" : server.LastContact),
-          },
-          {
-            label: "Last log index",
-            kind: "number",
-            sort: (server) => server.LastIndex,
-            cell: (server) => number(server.LastIndex),
-          },
-          { label: "Version", sort: (server) => server.Version, cell: (server) => server.Version },
-          { label: "Address", cell: (server) => h("span", { class: "code" }, server.Address) },
-        ],
-      }),
-    ),
-    cluster.Certificates.length > 0
-      ? section(
-          "Certificates",
-          h(
-            "ul",
-            { class: "steps" },
-            cluster.Certificates.map((one) =>
-              h("li", { key: one.Name }, h("span", null, "expires ", time(one.ExpiresAt)), h("p", null, one.Name)),
-            ),
-          ),
-        )
+    error && error.status >= 500
+      ? notice("critical", `Stale data: this page cannot be updated (${error.message}).`)
       : null,
-    section("How this cluster was formed", history(cluster)),
+    cluster.Problems.length === 0 && !error ? verdict(cluster) : null,
+    problemList(context, cluster.Problems),
+    h("div", { class: "cards", key: "cards" }, raftCard(cluster), catalogCards(context, cluster.Catalog)),
+    section("Servers", serverTable(context, cluster.Servers, state)),
+    h(
+      "div",
+      { class: "halves", key: "halves" },
+      section("History", timeline(cluster.History)),
+      section(
+        "Identity and certificates",
+        facts([
+          ["Cluster ID", cluster.ClusterID ? h("span", { class: "code" }, cluster.ClusterID) : UNKNOWN],
+          ...cluster.Certificates.map(certificate),
+        ]),
+      ),
+    ),
   ];
 }
 
-/** @param {Server} server */
-function role({ Status, Bootstrap }) {
-  return [
-    h("span", { class: "health" }, Status === "leader" ? icon("leader") : null, Status),
-    Bootstrap ? h("span", { class: "tag warning" }, "started with -bootstrap") : null,
-  ];
+/**
+ * Says what was judged when there is no problem.
+ * @param {Cluster} cluster
+ */
+function verdict({ Catalog }) {
+  return notice("info", health("passing", "All servers are healthy."), " ", catalogVerdict(Catalog));
 }
 
 /** @param {Cluster} cluster */
-function history({ History, Servers }) {
-  if (History.length === 0) {
-    return h(
-      "p",
-      { class: "empty" },
-      `There is no record: an earlier version formed this cluster of ${plural(Servers.length, "server")}.`,
-    );
-  }
+function raftCard({ Leader, Voters, Quorum, FailureTolerance }) {
   return h(
-    "ol",
-    { class: "steps" },
-    History.map((step, at) =>
-      h(
-        "li",
-        { key: at },
-        exactTime(step.At),
-        h("div", null, h("p", null, step.Text), step.Evidence ? h("p", { class: "detail" }, step.Evidence) : null),
-      ),
-    ),
+    "section",
+    { class: "tile" },
+    h("h2", null, "Raft"),
+    facts([
+      ["Leader", Leader || health("critical", "none")],
+      ["Quorum", Voters > 0 ? `${Quorum} of ${Voters}` : UNKNOWN],
+      ["Failure tolerance", Leader ? number(FailureTolerance) : UNKNOWN],
+    ]),
   );
+}
+
+/**
+ * @param {Cluster["Certificates"][0]} certificate
+ * @returns {[string, import("../lib/render.js").Children]}
+ */
+function certificate({ Name, ExpiresAt }) {
+  return [Name, [Date.parse(ExpiresAt) < Date.now() ? "expired " : "expires ", time(ExpiresAt)]];
 }

@@ -50,7 +50,7 @@ function list(context, all, state) {
     label: "Policies",
     rows: all.filter((policy) => finds({ words }, [policy.Name, policy.Description])),
     key: (policy) => policy.ID,
-    empty: "No policy has these words.",
+    empty: "No policy matches.",
     state,
     columns: [
       {

@@ -107,7 +107,7 @@ function fields(base, state) {
     field("Description", { input: { id: "policy-description", name: "description", value: base.Description } }),
     field("Rules", {
       tag: "textarea",
-      hint: "In HCL or JSON. What no rule allows is decided by the default policy of the agents.",
+      hint: "HCL or JSON. The default policy applies where no rule matches.",
       error: state.errorAt("policy-rules"),
       input: {
         id: "policy-rules",
@@ -118,8 +118,8 @@ function fields(base, state) {
         rows: 14,
       },
     }),
-    field("Only in datacenters", {
-      hint: "Names with commas between them. Empty for all.",
+    field("Valid datacenters", {
+      hint: "Comma-separated. Leave empty for all.",
       input: { id: "policy-datacenters", name: "datacenters", value: base.Datacenters?.join(", ") ?? "" },
     }),
   ];
@@ -128,7 +128,7 @@ function fields(base, state) {
 /** @param {Policy} policy */
 function show(policy) {
   return [
-    isBuiltIn(policy) ? h("p", { class: "detail" }, "This policy is built in: nobody can change it.") : null,
+    isBuiltIn(policy) ? h("p", { class: "detail" }, "This policy is built in and cannot be changed.") : null,
     facts([
       ["Description", policy.Description],
       ["Datacenters", policy.Datacenters?.join(", ") ?? "all"],

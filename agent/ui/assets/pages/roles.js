@@ -53,9 +53,7 @@ function list(context, all, state) {
     rows: all.filter((role) => finds({ words }, texts(role))),
     key: (role) => role.ID,
     empty:
-      words.length > 0
-        ? "No role has these words."
-        : "There are no roles. A role gives the same policies to several tokens.",
+      words.length > 0 ? "No role matches." : "There are no roles. A role gives the same policies to several tokens.",
     state,
     columns: [
       {

@@ -2,11 +2,12 @@
 
 import { checkSummary } from "../components/checks.js";
 import { copyable } from "../components/copy.js";
+import { isPartial } from "../components/hidden.js";
 import { facts, heading } from "../components/parts.js";
 import { lazy, tabs } from "../components/tabs.js";
 import { kindName, SIDECAR } from "../lib/catalog.js";
 import { dashboardLink } from "../lib/dashboard.js";
-import { dnsName } from "../lib/dns.js";
+import { dnsName, NO_DNS_NAME } from "../lib/dns.js";
 import { count } from "../lib/health.js";
 import { h } from "../lib/render.js";
 import { exposed } from "./service/exposed.js";
@@ -53,7 +54,7 @@ export default function service(context) {
           actions: dashboard(context, name),
         }),
         about(context, name, instances),
-        tabs(context, `Parts of ${name}`, ["services", name], available(instances), current),
+        tabs(context, `Sections of ${name}`, ["services", name], available(instances), current),
         parts(current),
       ];
     },
@@ -81,7 +82,7 @@ function about(context, name, instances) {
     ["Status", instances.all.length > 0 ? checkSummary(count(unique(instances.all))) : null],
     ["Kind", instances.kind ? kindName(instances.kind) : null],
     ["Proxy of", destination ? h("a", { href: context.link("services", destination) }, destination) : null],
-    ["DNS name", dns ? copyable(context, dns) : "none: DNS takes only letters, digits and hyphens"],
+    ["DNS name", dns ? copyable(context, dns) : NO_DNS_NAME],
   ]);
 }
 
@@ -90,9 +91,13 @@ function about(context, name, instances) {
  * @param {Instances} instances
  * @returns {Tab[]}
  */
-function available({ all, kind }) {
+function available({ all, kind, own }) {
   /** @type {Tab} */
-  const first = { name: "instances", label: "Instances", count: all.length };
+  const first = {
+    name: "instances",
+    label: "Instances",
+    count: all.length > 0 || (own.data && !isPartial(own)) ? all.length : undefined,
+  };
   /** @type {Tab} */
   const last = { name: "tags", label: "Tags" };
   if (kind === SIDECAR || kind === "mesh-gateway") {

@@ -1,5 +1,6 @@
 /** The sessions that programs lock keys with. */
 
+import { hidden, nothing } from "../components/hidden.js";
 import { button, heading, loaded } from "../components/parts.js";
 import { Question } from "../components/question.js";
 import { finds, parseWords, searchField } from "../components/search.js";
@@ -46,17 +47,21 @@ export default function sessions(context) {
     view: () => [
       heading("Sessions", { actions: lockActions(context, locks) }),
       loaded(live, (all) => [
+        hidden(live, "sessions", "session:read"),
         filters(context, all),
         table({
           label: "Sessions",
           rows: select(context, all),
           key: (session) => session.ID,
-          empty: all.length === 0 ? "There are no sessions. Programs create them to lock keys." : "No session matches.",
+          empty:
+            all.length === 0
+              ? nothing(live, "sessions", "There are no sessions. Applications create them to hold locks on keys.")
+              : "No session matches.",
           state,
           columns: columns(context, locks, (session) =>
             mayEnd(session.Node)
-              ? button("End", {
-                  "aria-label": `End ${session.Name || session.ID}`,
+              ? button("Invalidate", {
+                  "aria-label": `Invalidate ${session.Name || session.ID}`,
                   onclick: () => askToEnd(context, question, locks, session),
                 })
               : null,
@@ -147,9 +152,9 @@ function columns(context, { bySession }, action) {
       cell: ({ Node }) => h("a", { href: context.link("nodes", Node) }, Node),
     },
     {
-      label: "When it ends",
+      label: "Behavior",
       sort: ({ Behavior }) => Behavior,
-      cell: ({ Behavior }) => (Behavior === "delete" ? "deletes its keys" : "releases its keys"),
+      cell: ({ Behavior }) => (Behavior === "delete" ? "delete keys" : "release locks"),
     },
     { label: "TTL", cell: ({ TTL }) => TTL || "none" },
     { label: "Lock delay", sort: ({ LockDelay }) => LockDelay, cell: ({ LockDelay }) => duration(LockDelay) },
@@ -183,19 +188,17 @@ function keyList(context, keys = []) {
 function askToEnd(context, question, locks, { ID, Name, Node, Behavior, LockDelay }) {
   const name = Name || ID;
   question.ask({
-    title: "End this session?",
-    action: "End session",
+    title: "Invalidate this session?",
+    action: "Invalidate session",
     text: () => {
       const keys = locks.bySession?.get(ID);
       return [
-        h("p", null, h("strong", null, name), ` on ${Node} belongs to a program that may still be running.`),
+        h("p", null, h("strong", null, name), ` on ${Node} belongs to an application that may still be running.`),
         h(
           "p",
           null,
-          Behavior === "delete"
-            ? "The keys that it has locked are deleted."
-            : "The keys that it has locked are released.",
-          LockDelay > 0 ? ` Nobody can lock them again for ${duration(LockDelay)}.` : null,
+          Behavior === "delete" ? "The keys that it has locked will be deleted." : "Its locks will be released.",
+          LockDelay > 0 ? ` The keys cannot be locked again for ${duration(LockDelay)}.` : null,
         ),
         keys
           ? h(
@@ -208,7 +211,7 @@ function askToEnd(context, question, locks, { ID, Name, Node, Behavior, LockDela
     },
     run: async () => {
       await request("PUT", path`/v1/session/destroy/${ID}`, { query: { dc: context.dc } });
-      context.say(`Ended ${name}.`);
+      context.say(`Invalidated ${name}.`);
     },
   });
 }

@@ -66,10 +66,18 @@ export default function token(context) {
  */
 function about({ AccessorID }, canWrite) {
   if (AccessorID === ANONYMOUS) {
-    return h("p", { class: "detail" }, "This token holds for every request without a token. It cannot be deleted.");
+    return h(
+      "p",
+      { class: "detail" },
+      "The anonymous token is used for requests without a token. It cannot be deleted.",
+    );
   }
   return AccessorID === own()?.accessor
-    ? h("p", { class: "detail" }, `You are logged in with this token.${canWrite ? " So it cannot be deleted." : ""}`)
+    ? h(
+        "p",
+        { class: "detail" },
+        `You are logged in with this token.${canWrite ? " It cannot be deleted while you use it." : ""}`,
+      )
     : null;
 }
 
@@ -87,7 +95,11 @@ function actions(tokens, data, question) {
     question.ask({
       title: "Use this token?",
       text: () =>
-        h("p", null, `You are then logged in with ${name} instead of your token, and may do only what it allows.`),
+        h(
+          "p",
+          null,
+          `You will be logged in with ${name} instead of your current token, and have only its permissions.`,
+        ),
       action: "Use it",
       kind: "main",
       run: async () => {
@@ -95,7 +107,7 @@ function actions(tokens, data, question) {
         context.say(`You are logged in with ${name}.`);
       },
     });
-  const text = () => "Whoever uses it is refused from then on.";
+  const text = () => "Requests with this token will be denied.";
   const remove = () => tokens.remove(question, { id: data.AccessorID, name, text });
   return [
     isOwn || isAnonymous ? null : button("Use this token", { onclick: use }),
@@ -116,7 +128,7 @@ async function clone(context, data) {
       query: { dc: context.dc },
       body,
     });
-    context.say("This is the copy, with a secret of its own.");
+    context.say("Cloned the token. The clone has its own secret ID.");
     context.go(context.link("acls", "tokens", copy.data.AccessorID));
   } catch (error) {
     context.say(error instanceof Error ? error.message : String(error), true);

@@ -60,7 +60,7 @@ function list(context, all, state) {
     label: "Tokens",
     rows: all.filter((one) => finds({ words }, texts(one))),
     key: (one) => one.AccessorID,
-    empty: "No token has these words.",
+    empty: "No token matches.",
     state,
     columns: [
       {

@@ -18,28 +18,28 @@ const PROTOCOLS = [
   ["grpc", "gRPC"],
 ];
 
-const GATEWAY_MODE = choice("MeshGateway.Mode", "Traffic to other datacenters", [
+const GATEWAY_MODE = choice("MeshGateway.Mode", "Mesh gateway mode", [
   ["", "not set"],
-  ["none", "goes there directly"],
-  ["local", "goes through the gateway of this datacenter"],
-  ["remote", "goes through the gateway of the other datacenter"],
+  ["none", "none: connect directly"],
+  ["local", "local: through this datacenter's gateway"],
+  ["remote", "remote: through the destination's gateway"],
 ]);
 
 const PROXY_MODE = choice("Mode", "Proxy mode", [
   ["", "not set"],
   ["direct", "direct: applications connect to the proxy"],
-  ["transparent", "transparent: the proxy catches all connections"],
+  ["transparent", "transparent: traffic is redirected to the proxy"],
 ]);
 
 const DURATION = "Such as 500ms, 15s or 1m.";
 
 const SUBSET = text("ServiceSubset", "Subset", {
-  hint: "Empty means all instances.",
+  hint: "Leave empty for all instances.",
 });
-const DATACENTER = text("Datacenter", "Datacenter", { hint: "Empty means this one." });
+const DATACENTER = text("Datacenter", "Datacenter", { hint: "Defaults to this datacenter." });
 
 /** @param {string} [hint] */
-function service(hint = "Empty means the service itself.") {
+function service(hint = "Defaults to this service.") {
   return text("Service", "Service", { hint, list: SERVICE_NAMES });
 }
 
@@ -47,38 +47,41 @@ function service(hint = "Empty means the service itself.") {
 const ALL = {
   "service-defaults": [
     choice("Protocol", "Protocol", PROTOCOLS, {
-      hint: "Routes, splits and permissions by request need HTTP. Not set means the one of proxy-defaults, or else TCP.",
+      hint: "Routers, splitters and L7 intentions require an HTTP-based protocol. Defaults to the protocol in proxy-defaults, or TCP.",
     }),
     GATEWAY_MODE,
     PROXY_MODE,
-    number("MaxInboundConnections", "Connections at most", { hint: "To each instance. Empty means no limit." }),
-    number("LocalConnectTimeoutMs", "Timeout for connecting, in milliseconds"),
-    number("LocalRequestTimeoutMs", "Timeout for a request, in milliseconds"),
-    text("ExternalSNI", "TLS server name", { hint: "For a service outside the mesh." }),
+    number("MaxInboundConnections", "Maximum inbound connections", { hint: "Per instance. Leave empty for no limit." }),
+    number("LocalConnectTimeoutMs", "Local connect timeout (ms)"),
+    number("LocalRequestTimeoutMs", "Local request timeout (ms)"),
+    text("ExternalSNI", "External SNI", { hint: "The TLS server name of a service outside the mesh." }),
     META,
   ],
   "proxy-defaults": [
     choice("Config.protocol", "Protocol", PROTOCOLS, { hint: "For all services that do not set their own." }),
     GATEWAY_MODE,
     PROXY_MODE,
-    flag("AccessLogs.Enabled", "Proxies write access logs"),
+    flag("AccessLogs.Enabled", "Enable access logs"),
     META,
   ],
   "service-resolver": [
     map("Subsets", "Subsets", {
       one: "subset",
-      hint: "Parts of the instances, such as a version.",
+      hint: "Named groups of instances, such as a version.",
       fields: [
-        text("Filter", "Filter", { hint: "Such as Service.Meta.version == v2. Empty means all instances.", size: 60 }),
-        flag("OnlyPassing", "Only instances without a warning"),
+        text("Filter", "Filter", {
+          hint: "Such as Service.Meta.version == v2. Leave empty for all instances.",
+          size: 60,
+        }),
+        flag("OnlyPassing", "Only passing instances"),
       ],
     }),
     text("DefaultSubset", "Default subset", {
-      hint: "The one that answers if none is named. Empty means all instances.",
+      hint: "Used when a request names no subset. Leave empty for all instances.",
     }),
     part("Redirect", [
       text("Redirect.Service", "Service", {
-        hint: "Answers instead of this one. Empty means no redirect.",
+        hint: "Receives the traffic instead of this service. Leave empty for no redirect.",
         list: SERVICE_NAMES,
       }),
       text("Redirect.ServiceSubset", "Subset"),
@@ -86,35 +89,35 @@ const ALL = {
     ]),
     map("Failover", "Failover", {
       one: "failover",
-      hint: "What answers while no instance is healthy. The name is that of a subset, or * for all.",
+      hint: "Where traffic goes when no instance is healthy. Name a subset, or * for all subsets.",
       fields: [
         service(),
         SUBSET,
-        lines("Datacenters", "Datacenters", { hint: "In this order, one in each line." }),
+        lines("Datacenters", "Datacenters", { hint: "In this order, one per line." }),
         list("Targets", "Targets", {
           one: "target",
           isOrdered: true,
-          hint: "For a different service in each place. Replaces the fields above.",
+          hint: "An ordered list of failover targets. Replaces the fields above.",
           fields: [service(), SUBSET, DATACENTER],
         }),
       ],
     }),
-    text("ConnectTimeout", "Timeout for connecting", { hint: DURATION }),
-    text("RequestTimeout", "Timeout for a request", { hint: DURATION }),
-    choice("LoadBalancer.Policy", "Load balancing", [
+    text("ConnectTimeout", "Connect timeout", { hint: DURATION }),
+    text("RequestTimeout", "Request timeout", { hint: DURATION }),
+    choice("LoadBalancer.Policy", "Load balancer policy", [
       ["", "not set"],
       ["random", "random"],
-      ["round_robin", "in turn"],
-      ["least_request", "least requests"],
-      ["ring_hash", "by hash (ring)"],
-      ["maglev", "by hash (maglev)"],
+      ["round_robin", "round robin"],
+      ["least_request", "least request"],
+      ["ring_hash", "ring hash"],
+      ["maglev", "Maglev"],
     ]),
     META,
   ],
   "service-splitter": [
     list("Splits", "Splits", {
       one: "split",
-      hint: "The weights are percentages, with a sum of 100.",
+      hint: "Weights are percentages and must add up to 100.",
       fresh: { Weight: 0 },
       fields: [number("Weight", "Weight"), service(), SUBSET],
     }),
@@ -124,16 +127,16 @@ const ALL = {
     list("Routes", "Routes", {
       one: "route",
       isOrdered: true,
-      hint: "The first route that matches a request decides. Without one, the service itself answers.",
+      hint: "The first matching route applies. Other requests go to the service itself.",
       fields: [
         ...requestFields("Match.HTTP"),
-        part("Goes to", [
-          text("Destination.Service", "Service", { hint: "Empty means the service itself.", list: SERVICE_NAMES }),
+        part("Destination", [
+          text("Destination.Service", "Service", { hint: "Defaults to this service.", list: SERVICE_NAMES }),
           text("Destination.ServiceSubset", "Subset"),
-          text("Destination.PrefixRewrite", "New beginning of the path", { hint: "Replaces the part that matched." }),
+          text("Destination.PrefixRewrite", "Prefix rewrite", { hint: "Replaces the matched path prefix." }),
           text("Destination.RequestTimeout", "Timeout", { hint: DURATION }),
           number("Destination.NumRetries", "Retries"),
-          flag("Destination.RetryOnConnectFailure", "Try again if connecting fails"),
+          flag("Destination.RetryOnConnectFailure", "Retry on connect failure"),
         ]),
       ],
     }),

@@ -25,14 +25,14 @@ const ALL = {
     summary: ({ Protocol }) => (Protocol ? `protocol ${Protocol}` : ""),
   },
   "proxy-defaults": {
-    about: "What holds for all proxies, unless a service says something else.",
+    about: "Defaults for all proxies. A service can override them.",
     right: "mesh",
     only: "global",
     example: { Config: { protocol: HTTP } },
     summary: ({ Config }) => (Config?.protocol ? `protocol ${Config.protocol}` : ""),
   },
   "service-resolver": {
-    about: "Which instances of a service answer: subsets, redirects and failover.",
+    about: "Subsets, redirects and failover of a service.",
     right: "service",
     example: {},
     summary: ({ Subsets = {}, Redirect, Failover }) =>
@@ -45,14 +45,14 @@ const ALL = {
         .join("; "),
   },
   "service-splitter": {
-    about: "Divides the requests to a service among several, for example for a canary release.",
+    about: "Splits the traffic of a service by weight, for example for a canary release.",
     right: "service",
     example: { Splits: [{ Weight: 100 }] },
     summary: ({ Splits = [], Name = "" }) =>
-      Splits.map((/** @type {any} */ one) => `${one.Weight} % ${target({ Service: Name, ...one })}`).join(", "),
+      Splits.map((/** @type {any} */ one) => `${one.Weight}% ${target({ Service: Name, ...one })}`).join(", "),
   },
   "service-router": {
-    about: "Sends requests to other services by path, method or header.",
+    about: "Routes requests by path, method or header.",
     right: "service",
     example: { Routes: [] },
     summary: ({ Routes }) => plural(Routes?.length ?? 0, "route"),
@@ -69,7 +69,7 @@ const ALL = {
     example: { Listeners: [{ Port: 8080, Protocol: HTTP, Services: [{ Name: "web" }] }] },
   },
   "terminating-gateway": {
-    about: "Lets services of the mesh reach services outside.",
+    about: "Lets mesh services reach services outside the mesh.",
     right: "mesh",
     example: { Services: [{ Name: "billing" }] },
   },
@@ -79,12 +79,12 @@ const ALL = {
     example: { Listeners: [{ Name: "main", Port: 8443, Protocol: HTTP }] },
   },
   "http-route": {
-    about: "Sends HTTP requests of an API gateway to services.",
+    about: "Routes HTTP requests from an API gateway to services.",
     right: "mesh",
     example: { Parents: [{ Kind: "api-gateway", Name: "main" }], Rules: [{ Services: [{ Name: "web" }] }] },
   },
   "tcp-route": {
-    about: "Sends connections of an API gateway to a service.",
+    about: "Routes TCP connections from an API gateway to a service.",
     right: "mesh",
     example: { Parents: [{ Kind: "api-gateway", Name: "main" }], Services: [{ Name: "db" }] },
   },
@@ -99,7 +99,7 @@ const ALL = {
     example: { Certificate: "/etc/gateway/tls.crt", PrivateKey: "/etc/gateway/tls.key" },
   },
   "jwt-provider": {
-    about: "Who issues JSON Web Tokens, and the keys to check them. Intentions refer to it.",
+    about: "A JWT issuer and its verification keys. Intentions refer to it.",
     right: "mesh",
     example: {
       Issuer: "https://login.example.com",
@@ -108,29 +108,29 @@ const ALL = {
     summary: ({ Issuer = "" }) => Issuer,
   },
   mesh: {
-    about: "What holds for the whole mesh, such as TLS versions.",
+    about: "Mesh-wide settings, such as TLS versions.",
     right: "mesh",
     only: "mesh",
     example: { TransparentProxy: { MeshDestinationsOnly: false } },
   },
   "exported-services": {
-    about: "Which services other clusters may see.",
+    about: "Services that are exported to other clusters.",
     right: "mesh",
     only: "default",
     example: { Services: [{ Name: "web", Consumers: [{ Peer: "cluster-2" }] }] },
   },
   "rate-limit": {
-    about: "How many requests each server answers. Without priority, the configuration of the servers decides.",
+    about: "Request rate limits for each server. They override the servers' configuration only if Priority is set.",
     right: "operator",
     only: "global",
     example: { config: { ReadRate: 1_000, WriteRate: 100, priority: true, excludeEndpoints: [] } },
     summary: ({ config = {} }) =>
       config.priority
         ? `${config.ReadRate ?? "unlimited"} reads and ${config.WriteRate ?? "unlimited"} writes per second`
-        : "not in force",
+        : "inactive",
   },
   "control-plane-request-limit": {
-    about: "How many requests servers answer to each client agent, by kind of request.",
+    about: "Request rate limits per client agent, by request category.",
     right: "operator",
     example: { Mode: "permissive", ReadRate: 1_000, WriteRate: 100 },
     summary: ({ Mode = "" }) => Mode,

@@ -35,19 +35,16 @@ export function newEntry(context) {
   const name = text(
     "Name",
     "Name",
-    known.right === "service" ? { hint: "That of the service.", list: SERVICE_NAMES } : {},
+    known.right === "service" ? { hint: "The name of the service.", list: SERVICE_NAMES } : {},
   );
   const form = FORMS.get(kind);
   const create = () =>
     draft.save(async (object) => {
       const entry = /** @type {Entry} */ (object);
       if (!(await save(context, entry, 0))) {
-        throw new FieldError(
-          "Name",
-          `There is an entry of the kind ${entry.Kind} with this name already. Change that one.`,
-        );
+        throw new FieldError("Name", `A ${entry.Kind} entry with this name already exists. Edit that entry instead.`);
       }
-      context.say("The config entry is created.");
+      context.say("Created the config entry.");
       context.go(context.link("config", entry.Kind, nameOf(entry)), true);
       return object;
     });

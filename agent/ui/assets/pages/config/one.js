@@ -39,23 +39,23 @@ export function oneEntry(context, kind, name) {
       }
       const index = draft.current === GONE ? 0 : (entry.data?.ModifyIndex ?? 0);
       if (!(await save(context, object, index))) {
-        throw new Error("Nothing is saved, because somebody else has changed this entry meanwhile.");
+        throw new Error("Not saved: someone else has changed this entry.");
       }
       entry.data = /** @type {Entry} */ ((await get(url, { query: { dc: context.dc } })).data);
       return editable(entry.data);
     });
     if (isSaved) {
-      context.say("The config entry is saved.");
+      context.say("Saved the config entry.");
     }
   };
   const askToDelete = () =>
     question.ask({
       title: "Delete this config entry?",
-      text: () => h("p", null, `It is ${kind} ${name}. Entries that refer to it have to be changed first.`),
+      text: () => h("p", null, `This deletes ${kind} ${name}. Entries that refer to it must be changed first.`),
       action: "Delete config entry",
       run: async () => {
         await remove(context, url, entry.data?.ModifyIndex ?? 0);
-        context.say(`${kind} ${name} is deleted.`);
+        context.say(`Deleted ${kind} ${name}.`);
         context.go(context.link("config"), true);
       },
     });
@@ -65,7 +65,7 @@ export function oneEntry(context, kind, name) {
     if (manager || !mayWrite.allowed) {
       return [
         manager
-          ? notice("info", `${manager} manages this entry. Change it there: it would undo a change made here.`)
+          ? notice("info", `${manager} manages this entry. Edit it there: changes made here would be overwritten.`)
           : null,
         h("pre", { tabindex: "0" }, showJson(editable(data))),
       ];

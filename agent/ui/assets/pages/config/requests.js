@@ -32,7 +32,7 @@ export async function save({ dc }, entry, index) {
 export async function remove({ dc }, url, index) {
   const { data } = await request("DELETE", url, { query: { dc, cas: index } });
   if (!data) {
-    throw new Error("Nothing is deleted, because somebody else has changed this entry. Look at it again.");
+    throw new Error("Not deleted: someone else has changed this entry. Review it and try again.");
   }
 }
 
@@ -47,5 +47,5 @@ export function remedy(context, message) {
     return null;
   }
   const link = h("a", { href: context.link("config", "service-defaults", service) }, `service-defaults of ${service}`);
-  return notice("info", "Routes and splits need the protocol http. Set it in the ", link, ".");
+  return notice("info", "Routers and splitters require an HTTP-based protocol. Set it in the ", link, ".");
 }

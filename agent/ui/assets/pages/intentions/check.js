@@ -86,14 +86,14 @@ export class IntentionCheck {
       "form",
       {
         class: "question",
-        "aria-label": "Which intention decides",
+        "aria-label": "Check a connection",
         onsubmit: (event) => {
           event.preventDefault();
           this.ask();
         },
       },
       this.input("source", "May"),
-      this.input("destination", "talk to"),
+      this.input("destination", "connect to"),
       h("button", { type: "submit", class: "button" }, "Check"),
       h("div", { role: "status" }, this.result()),
     );
@@ -133,7 +133,7 @@ export class IntentionCheck {
       const verdict = health(allowed ? "passing" : "critical", allowed ? "allowed" : "denied");
       const reason = isComplete
         ? " by the default policy, because no intention matches."
-        : " by the default policy, or by an intention that your token does not see.";
+        : " by the default policy, or by an intention for which your token lacks intention:read.";
       return h("p", null, services, verdict, reason);
     }
     const { SourceName, DestinationName, Permissions } = intention;

@@ -25,18 +25,18 @@ const ACTIONS = [
 const PERMISSIONS = list("Permissions", "Permissions", {
   one: "permission",
   isOrdered: true,
-  hint: "The first permission that matches a request decides. If none does, the default policy decides.",
+  hint: "The first matching permission applies. Without a match, the default policy applies.",
   fresh: { Action: "allow" },
   fields: [
     radios("Action", "Action", ACTIONS),
     ...requestFields("HTTP"),
-    json("JWT", "JWT requirements", { hint: 'For example {"Providers": [{"Name": "okta"}]}. Empty means none.' }),
+    json("JWT", "JWT requirements", { hint: 'For example {"Providers": [{"Name": "okta"}]}. Optional.' }),
   ],
 });
 
 /** What an intention decides. @type {FormField[]} */
 export const RULE = [
-  radios("Action", "Decision", [...ACTIONS, ["", "Decide for each request, by permissions"]]),
+  radios("Action", "Action", [...ACTIONS, ["", "Application aware (L7 permissions)"]]),
   (slot) => (slot.read("Action") ? null : PERMISSIONS(slot)),
   text("Description", "Description"),
 ];

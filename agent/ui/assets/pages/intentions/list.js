@@ -1,5 +1,6 @@
 /** The list of intentions, and the question which of them decides for two services. */
 
+import { hidden, nothing } from "../../components/hidden.js";
 import { heading, loaded } from "../../components/parts.js";
 import { SearchedList } from "../../components/searched-list.js";
 import { ServiceNames } from "../../components/service-names.js";
@@ -34,7 +35,7 @@ export function intentionList(context) {
       }),
       check.view(),
       services.view(),
-      list.field("Search intentions", 'Words, or an expression such as Action == "deny"'),
+      list.field("Search intentions", 'Text, or a filter such as Action == "deny"'),
       list.refusal ? null : loaded(list.live, (all) => show(context, list, all, state)),
     ],
   };
@@ -47,24 +48,27 @@ export function intentionList(context) {
  * @param {TableState} state
  */
 function show(context, list, all, state) {
-  return table({
-    label: "Intentions",
-    rows: list.found(all, texts),
-    key: (one) => `${one.SourcePeer ?? ""}/${intentionId(one)}`,
-    empty:
-      list.text === ""
-        ? "There is no intention that you can see. The default policy decides for all services."
-        : "No intention matches the search.",
-    state,
-    columns: [
-      { label: "Source", sort: (one) => one.SourceName, cell: (one) => source(context, one) },
-      { label: "Destination", sort: (one) => one.DestinationName, cell: (one) => serviceName(one.DestinationName) },
-      { label: "Decision", sort: (one) => one.Action ?? "", cell: decision },
-      { label: "Precedence", kind: "number", sort: (one) => one.Precedence, cell: (one) => one.Precedence },
-      { label: "Managed by", sort: (one) => managedBy(one.Meta), cell: (one) => managedBy(one.Meta) },
-      { label: "Description", cell: (one) => one.Description },
-    ],
-  });
+  return [
+    hidden(list.live, "intentions", "intention:read"),
+    table({
+      label: "Intentions",
+      rows: list.found(all, texts),
+      key: (one) => `${one.SourcePeer ?? ""}/${intentionId(one)}`,
+      empty:
+        list.text === ""
+          ? nothing(list.live, "intentions", "There are no intentions. The default policy applies to all services.")
+          : "No intention matches the search.",
+      state,
+      columns: [
+        { label: "Source", sort: (one) => one.SourceName, cell: (one) => source(context, one) },
+        { label: "Destination", sort: (one) => one.DestinationName, cell: (one) => serviceName(one.DestinationName) },
+        { label: "Action", sort: (one) => one.Action ?? "", cell: decision },
+        { label: "Precedence", kind: "number", sort: (one) => one.Precedence, cell: (one) => one.Precedence },
+        { label: "Managed by", sort: (one) => managedBy(one.Meta), cell: (one) => managedBy(one.Meta) },
+        { label: "Description", cell: (one) => one.Description },
+      ],
+    }),
+  ];
 }
 
 /** @param {Intention} intention What a search looks at. */

@@ -28,7 +28,7 @@ export function newIntention(context) {
       const intention = /** @type {Intention} */ (object);
       await checkNew(context, intention);
       await save(context, intention);
-      context.say("The intention is created.");
+      context.say("Created the intention.");
       context.go(context.link("intentions", intentionId(intention)), true);
       return object;
     });

@@ -35,22 +35,17 @@ export function oneIntention(context, services) {
       return editable((await get(EXACT, { query: { dc: context.dc, ...services } })).data);
     });
     if (isSaved) {
-      context.say("The intention is saved.");
+      context.say("Saved the intention.");
     }
   };
   const askToDelete = () =>
     question.ask({
       title: "Delete this intention?",
-      text: () =>
-        h(
-          "p",
-          null,
-          `The next intention that matches decides then whether ${title} is allowed, or else the default policy.`,
-        ),
+      text: () => h("p", null, `The next matching intention, or else the default policy, will then apply to ${title}.`),
       action: "Delete intention",
       run: async () => {
         await remove(context, { SourceName: source, DestinationName: destination });
-        context.say(`The intention ${title} is deleted.`);
+        context.say(`Deleted the intention ${title}.`);
         context.go(context.link("intentions"), true);
       },
     });
@@ -98,10 +93,10 @@ function fixed(intention, manager) {
   const { Permissions = [], Description } = intention;
   return [
     manager
-      ? notice("info", `${manager} manages this intention. Change it there: it would undo a change made here.`)
+      ? notice("info", `${manager} manages this intention. Edit it there: changes made here would be overwritten.`)
       : null,
     facts([
-      ["Decision", decision(intention)],
+      ["Action", decision(intention)],
       ["Description", Description],
     ]),
     Permissions.length > 0

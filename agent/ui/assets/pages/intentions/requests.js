@@ -21,7 +21,7 @@ export function editable(intention) {
 
 /**
  * @param {Context} context
- * @param {Intention} intention
+ * @param {Omit<Intention, "Precedence">} intention
  */
 export async function save({ dc }, intention) {
   const { ID, Meta, SourceName: source, DestinationName: destination, ...rest } = intention;
@@ -63,7 +63,7 @@ export async function checkNew({ dc }, { SourceName: source, DestinationName: de
     },
   );
   if (isThere) {
-    throw new FieldError("DestinationName", "There is an intention for these two services already. Change that one.");
+    throw new FieldError("DestinationName", "An intention for these two services already exists. Edit it instead.");
   }
 }
 
@@ -86,5 +86,5 @@ export function remedy(context, message) {
     return null;
   }
   const link = h("a", { href: context.link("config", "service-defaults", service) }, `service-defaults of ${service}`);
-  return notice("info", "Permissions need the protocol http. Set it in the ", link, ".");
+  return notice("info", "L7 permissions require an HTTP-based protocol. Set it in the ", link, ".");
 }

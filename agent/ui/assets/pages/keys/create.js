@@ -17,11 +17,12 @@ import { writeKey } from "./store.js";
  */
 export function create(context, folder) {
   const { update } = context;
-  const draft = new Draft();
+  const draft = new Draft(folder);
   const saving = new Saving(update);
-  const fields = editor(draft, update);
+  const fields = editor(draft, context);
   const proposed = context.option("name");
   let name = proposed;
+  draft.rename(folder + name);
   /** What is wrong with the name. */
   let problem = "";
   let isCreated = false;
@@ -43,13 +44,13 @@ export function create(context, folder) {
     }
     const key = folder + name;
     const isFolder = key.endsWith("/");
-    await saving.run(isFolder ? new Draft() : draft, async (content) => {
+    await saving.run(isFolder ? new Draft(key) : draft, async (content) => {
       if (await writeKey(context, key, content, 0)) {
         isCreated = true;
         context.say(`Created ${key}.`);
         context.go(isFolder ? folderLink(context, key) : keyLink(context, key));
       } else {
-        problem = `There is a ${isFolder ? "folder" : "key"} of this name already.`;
+        problem = `A ${isFolder ? "folder" : "key"} with this name already exists.`;
       }
     });
   };
@@ -68,7 +69,7 @@ export function create(context, folder) {
           },
         },
         field(folder === "" ? "Name" : `Name in ${folder}`, {
-          hint: "Slashes separate folders. A name that ends with a slash makes an empty folder.",
+          hint: "Slashes separate folders. A name that ends with a slash creates an empty folder.",
           error: problem,
           input: {
             id: "name",
@@ -78,6 +79,7 @@ export function create(context, folder) {
             spellcheck: "false",
             oninput: (event) => {
               name = event.currentTarget.value;
+              draft.rename(folder + name);
               problem = "";
               update();
             },
@@ -103,12 +105,12 @@ export function create(context, folder) {
  */
 async function findProblem(folder, name) {
   if (name === "") {
-    return "Type a name.";
+    return "Enter a name.";
   }
   try {
     path`/v1/kv/${folder + name}`;
   } catch (error) {
     return error instanceof Error ? error.message : String(error);
   }
-  return (await may("key", "write", folder + name)) ? "" : "Your token may not write a key of this name.";
+  return (await may("key", "write", folder + name)) ? "" : "Your token lacks key:write for this name.";
 }

@@ -1,6 +1,7 @@
 /** What a user makes of a key, and what others make of it meanwhile. */
 
-import { formatJson, JsonError } from "../../lib/json.js";
+import { formatJson, TextError } from "../../lib/json.js";
+import { checkSyntax, languageOf } from "./syntax.js";
 import { Typed } from "./value.js";
 
 /** @typedef {import("./store.js").Entry} Entry */
@@ -17,6 +18,22 @@ export class Draft {
   base;
   /** What is stored now. @type {Entry | undefined} */
   stored;
+
+  /** @param {string} key */
+  constructor(key) {
+    this.key = key;
+  }
+
+  /**
+   * Gives a new key another name, and the form that the name suggests unless the user has chosen one.
+   * @param {string} key
+   */
+  rename(key) {
+    if (this.typed.form === (languageOf(this.key) ?? "text")) {
+      this.typed = this.typed.as(languageOf(key) ?? "text") ?? this.typed;
+    }
+    this.key = key;
+  }
 
   /**
    * Takes over what is stored now, but for what the user has changed.
@@ -36,7 +53,7 @@ export class Draft {
   /** Drops the user's changes. */
   reset() {
     this.base = this.stored;
-    this.typed = Typed.of(this.stored?.value ?? new Uint8Array());
+    this.typed = Typed.of(this.stored?.value ?? new Uint8Array(), languageOf(this.key));
     this.flags = this.stored?.flags ?? "0";
     this.errors = {};
   }
@@ -66,19 +83,21 @@ export class Draft {
 
   /**
    * What the user typed, if it can be saved. Otherwise `errors` say why not.
-   * @returns {Content | undefined}
+   * @returns {Promise<Content | undefined>}
    */
-  check() {
+  async check() {
+    const { typed, flags } = this;
     this.errors = {};
-    if (!/^\d{1,20}$/.test(this.flags) || BigInt(this.flags) > FLAGS_MAX) {
-      this.errors.flags = `Flags are a number from 0 to ${FLAGS_MAX}.`;
+    if (!areFlags(flags)) {
+      this.errors.flags = `Flags must be a number from 0 to ${FLAGS_MAX}.`;
     }
     try {
-      if (this.typed.form === "json") {
-        formatJson(this.typed.text);
+      if (typed.form === "json") {
+        formatJson(typed.text);
+      } else if (typed.form === "yaml" || typed.form === "hcl") {
+        await checkSyntax(this.key, typed.form, typed.text);
       }
-      const value = this.typed.bytes();
-      return this.errors.flags ? undefined : { value, flags: this.flags };
+      return areFlags(flags) ? { value: typed.bytes(), flags } : undefined;
     } catch (error) {
       this.refuse(error);
       return undefined;
@@ -101,7 +120,7 @@ export class Draft {
    */
   refuse(error) {
     this.errors.value = error instanceof Error ? error.message : String(error);
-    this.errors.at = error instanceof JsonError ? error.at : undefined;
+    this.errors.at = error instanceof TextError ? error.at : undefined;
   }
 
   /**
@@ -115,6 +134,11 @@ export class Draft {
       return false;
     }
   }
+}
+
+/** @param {string} text */
+export function areFlags(text) {
+  return /^\d{1,20}$/.test(text) && BigInt(text) <= FLAGS_MAX;
 }
 
 /**

@@ -1,10 +1,12 @@
 /** The fields for a value and its flags. */
 
+import { withLineNumbers } from "../../components/line-numbers.js";
 import { button, field } from "../../components/parts.js";
 import { chooseFile } from "../../lib/files.js";
 import { size } from "../../lib/format.js";
 import { memo } from "../../lib/memo.js";
 import { h } from "../../lib/render.js";
+import { languageOf } from "./syntax.js";
 import { Typed } from "./value.js";
 
 /** @typedef {import("./draft.js").Draft} Draft */
@@ -13,6 +15,8 @@ import { Typed } from "./value.js";
 const FORMS = [
   ["text", "Text"],
   ["json", "JSON"],
+  ["yaml", "YAML"],
+  ["hcl", "HCL"],
   ["base64", "Base64"],
 ];
 
@@ -23,21 +27,30 @@ const BYTES_MAX = 16 * 1_024 * 1_024;
 
 /**
  * @param {Draft} draft
- * @param {() => void} update
+ * @param {import("../../lib/page.js").Context} context
  */
-export function editor(draft, update) {
+export function editor(draft, { update, say }) {
   const canBeText = memo(isText);
   const length = memo(lengthOf);
 
   /** @param {File} file */
   const upload = async (file) => {
     if (file.size > BYTES_MAX) {
-      draft.errors = { value: `${file.name} has ${size(file.size)}. No agent takes more than ${size(BYTES_MAX)}.` };
+      draft.errors = { value: `${file.name} is ${size(file.size)}. A value cannot exceed ${size(BYTES_MAX)}.` };
     } else {
-      draft.typed = Typed.of(new Uint8Array(await file.arrayBuffer()));
+      draft.typed = Typed.of(new Uint8Array(await file.arrayBuffer()), languageOf(file.name) ?? languageOf(draft.key));
       draft.errors = {};
     }
     update();
+  };
+
+  const validate = async () => {
+    const language = draft.typed.form.toUpperCase();
+    if (await draft.check()) {
+      say(`Valid ${language}.`);
+    }
+    update();
+    showError(draft);
   };
 
   /** @param {boolean} isReadOnly */
@@ -50,7 +63,7 @@ export function editor(draft, update) {
         h(
           "fieldset",
           { class: "formats" },
-          h("legend", null, "Show the value as"),
+          h("legend", null, "Edit as"),
           FORMS.map(([form, name]) =>
             h(
               "label",
@@ -79,12 +92,14 @@ export function editor(draft, update) {
               },
             })
           : null,
+        ["yaml", "hcl"].includes(typed.form) && !isReadOnly ? button("Validate", { onclick: validate }) : null,
         isReadOnly ? null : button("Upload a file", { onclick: () => chooseFile(upload) }),
       ),
       field("Value", {
         tag: "textarea",
+        wrap: withLineNumbers,
         hint: describe(typed, length(typed), canBeText(typed)),
-        error: errors.value,
+        error: errors.at === undefined ? errors.value : `${errors.value}. To save it unchecked, choose Text.`,
         input: {
           id: "value",
           value: typed.text,
@@ -99,7 +114,7 @@ export function editor(draft, update) {
         },
       }),
       field("Flags", {
-        hint: "A number that programs may give a meaning to.",
+        hint: "An unsigned 64-bit integer for use by applications.",
         error: errors.flags,
         input: {
           id: "flags",
@@ -142,13 +157,13 @@ export function showError({ errors }) {
 function describe(typed, length, canBeText) {
   const parts = [length === undefined ? "Not base64" : size(length)];
   if (length !== undefined && length > USUAL_BYTES_MAX) {
-    parts.push(`agents take ${size(USUAL_BYTES_MAX)} unless limits.kv_max_value_size allows more`);
+    parts.push(`the default limit is ${size(USUAL_BYTES_MAX)} (limits.kv_max_value_size)`);
   }
   if (length !== undefined && !canBeText) {
-    parts.push("not a text that can be shown without damage");
+    parts.push("binary value");
   }
   if (typed.lineEnd === "\r\n") {
-    parts.push("lines end with CRLF, and will when it is saved");
+    parts.push("CRLF line endings are preserved");
   }
   return parts.join("; ");
 }

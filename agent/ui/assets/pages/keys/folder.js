@@ -12,6 +12,7 @@ import { h } from "../../lib/render.js";
 import { may } from "../../lib/rights.js";
 import { folderLink, folderOf, keyLink, lastPart, trail } from "./names.js";
 import { deleteFolder, keysBelow } from "./store.js";
+import { exportFolder, importFolder } from "./transfer.js";
 
 /** For how many keys the rights are asked for before a folder is deleted: that takes eight requests. */
 const CHECKED_MAX = 512;
@@ -34,7 +35,7 @@ export function folder(context, folder) {
   const question = new Question(context);
   const sorted = memo(foldersFirst);
   const found = memo(search);
-  const title = folder === "" ? "Keys" : lastPart(folder);
+  const title = folder === "" ? "Key/Value" : lastPart(folder);
 
   const view = () => {
     const isMissing = live.error?.status === 404;
@@ -48,13 +49,15 @@ export function folder(context, folder) {
     const hasFolders = live.data?.some((name) => name.endsWith("/") && name !== folder);
     const names = sorted(isMissing ? undefined : (isDeep && below?.data) || live.data, folder);
     const text = context.option("search");
+    const isPartial = live.isFiltered || (read.isKnown && !read.allowed);
+    const none = isPartial ? "No keys are visible to you." : "There are no keys here.";
     const rows = found(names, folder, text);
     return [
-      live.isFiltered || (read.isKnown && !read.allowed)
+      isPartial
         ? h(
             "div",
             { key: "rights" },
-            notice("info", "Your token may not read everything here: only the keys that it may read are shown."),
+            notice("info", "Only keys for which your token has ", h("code", null, "key:read"), " are shown."),
           )
         : null,
       names.length === 0 && text === ""
@@ -80,7 +83,7 @@ export function folder(context, folder) {
                       context.setOption("below", currentTarget.checked ? "1" : "");
                     },
                   }),
-                  "Also in the folders below",
+                  "Include subfolders",
                 )
               : null,
             h("p", { class: "amount", role: "status" }, count(rows.length, names.length)),
@@ -89,10 +92,26 @@ export function folder(context, folder) {
         label: "Keys and folders",
         rows,
         key: (name) => name,
-        empty: names.length === 0 ? "There are no keys here." : "No name matches.",
+        empty: names.length === 0 ? none : "No name matches.",
         state,
         columns: [{ label: "Name", cell: (name) => entry(context, folder, name) }],
       }),
+    ];
+  };
+
+  const actions = () => {
+    const hasKeys = live.data !== undefined && !live.error;
+    return [
+      write.allowed
+        ? [
+            h("a", { class: "button main", href: `${folderLink(context, folder)}create` }, icon("add"), "Create"),
+            button("Import", { onclick: () => importFolder(context, question, folder) }),
+          ]
+        : null,
+      hasKeys ? button("Export", { onclick: () => exportFolder(context, folder) }) : null,
+      write.allowed && hasKeys && folder !== "" && !live.isFiltered
+        ? button("Delete folder", { kind: "danger", onclick: () => askToDelete(context, question, folder) })
+        : null,
     ];
   };
 
@@ -101,14 +120,7 @@ export function folder(context, folder) {
     view: () => [
       heading(title, {
         above: folder === "" ? undefined : trail(context, folder),
-        actions: write.allowed
-          ? [
-              h("a", { class: "button main", href: `${folderLink(context, folder)}create` }, icon("add"), "Create"),
-              folder === "" || live.data === undefined || live.error || live.isFiltered
-                ? null
-                : button("Delete folder", { kind: "danger", onclick: () => askToDelete(context, question, folder) }),
-            ]
-          : undefined,
+        actions: actions(),
       }),
       view(),
       question.view(),
@@ -183,10 +195,12 @@ function askToDelete(context, question, folder) {
         "p",
         null,
         h("strong", null, folder),
-        " and everything in it are deleted: ",
+        " and everything in it will be deleted: ",
         keys ? `${plural(keys.length, "key")}.` : "counting the keys…",
       ),
-      forbidden ? notice("warning", `Your token may not delete ${forbidden}, so it cannot delete the folder.`) : null,
+      forbidden
+        ? notice("warning", `Your token lacks key:write for ${forbidden}, so it cannot delete the folder.`)
+        : null,
       field("To confirm, type the name of the folder", {
         input: {
           id: "confirm",

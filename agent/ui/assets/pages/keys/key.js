@@ -27,10 +27,10 @@ const ATTEMPTS = 5;
  */
 export function key(context, key) {
   const { dc, signal, update } = context;
-  const draft = new Draft();
+  const draft = new Draft(key);
   const saving = new Saving(update);
   const question = new Question(context);
-  const fields = editor(draft, update);
+  const fields = editor(draft, context);
   const holder = new Holder(context);
   const write = context.right("key", "write", key);
   let isComparing = false;
@@ -132,7 +132,11 @@ export function key(context, key) {
     return [
       stored ? h("div", { key: "about" }, about(stored, holder)) : null,
       write.isKnown && !write.allowed
-        ? h("div", { key: "rights" }, notice("info", "Your token may read this key, but not change it."))
+        ? h(
+            "div",
+            { key: "rights" },
+            notice("info", "Read-only: your token lacks ", h("code", null, "key:write"), " for this key."),
+          )
         : null,
       form(),
     ];
@@ -165,8 +169,8 @@ export function key(context, key) {
 function about({ created, modified, session }, holder) {
   return facts([
     ["Locked by", session ? holder.view() : "no session"],
-    ["Created at index", created || undefined],
-    ["Changed at index", modified || undefined],
+    ["Create index", created || undefined],
+    ["Modify index", modified || undefined],
   ]);
 }
 
@@ -189,7 +193,7 @@ async function store(context, key, draft, content) {
     }
     draft.follow(await readKey(context, key));
   }
-  throw new Error("Not saved: the lock of this key changes all the time. Save again.");
+  throw new Error("Not saved: the lock on this key keeps changing. Try again.");
 }
 
 /**
@@ -204,14 +208,14 @@ function askToDelete(context, question, key, draft) {
     title: "Delete this key?",
     action: "Delete key",
     text: () => [
-      h("p", null, h("strong", null, key), " and its value are deleted."),
-      draft.stored?.session ? h("p", null, "A session has locked it: a program may be using it.") : null,
-      draft.isChanged() ? h("p", null, "So is what you typed and did not save.") : null,
+      h("p", null, h("strong", null, key), " and its value will be deleted."),
+      draft.stored?.session ? h("p", null, "A session holds a lock on it, so an application may be using it.") : null,
+      draft.isChanged() ? h("p", null, "Your unsaved changes will be lost.") : null,
     ],
     run: async () => {
       const now = await readKey(context, key);
       if (now && !(isSame(now, stored) && (await deleteKey(context, key, now.modified)))) {
-        throw new Error("Not deleted: somebody else has changed this key. Close this question and look at it again.");
+        throw new Error("Not deleted: someone else has changed this key. Close this dialog and review it.");
       }
       draft.reset();
       context.say(`Deleted ${key}.`);

@@ -46,5 +46,5 @@ export function trail(context, name) {
   for (let folder = folderOf(name); folder !== ""; folder = folderOf(folder)) {
     folders.unshift(h("a", { href: folderLink(context, folder) }, lastPart(folder)));
   }
-  return [h("a", { href: folderLink(context, "") }, "Keys"), folders.length > 0 ? " › " : null, folders];
+  return [h("a", { href: folderLink(context, "") }, "Key/Value"), folders.length > 0 ? " › " : null, folders];
 }

@@ -23,10 +23,13 @@ export class Saving {
    */
   async run(draft, write) {
     const { update } = this;
+    if (this.isRunning) {
+      return;
+    }
     this.problem = undefined;
-    const content = draft.check();
-    if (content && !this.isRunning) {
-      this.isRunning = true;
+    this.isRunning = true;
+    const content = await draft.check();
+    if (content) {
       update();
       try {
         await write(content);
@@ -37,8 +40,8 @@ export class Saving {
           this.problem = error;
         }
       }
-      this.isRunning = false;
     }
+    this.isRunning = false;
     update();
     showError(draft);
   }
@@ -48,7 +51,7 @@ export class Saving {
     if (problem instanceof ApiError && problem.status === 0) {
       return notice(
         "critical",
-        "The agent did not answer. The value may have been saved or not: this page shows what is stored as soon as the agent answers.",
+        "The agent did not respond, so the value may or may not have been saved. This page shows the stored value once the agent is back.",
       );
     }
     return problem === undefined ? null : failure(problem);

@@ -59,7 +59,7 @@ export async function writeKey({ dc }, key, { value, flags }, modified) {
     if (limit) {
       throw new ApiError(
         413,
-        `The value has ${size(value.length)}, and the agent takes at most ${size(Number(limit))}: limits.kv_max_value_size in its configuration. Nothing was saved.`,
+        `Not saved: the value is ${size(value.length)}, and the agent accepts at most ${size(Number(limit))} (limits.kv_max_value_size).`,
       );
     }
     throw error;

@@ -1,5 +1,6 @@
 /** What others have stored while the user was changing the same key. */
 
+import { diff } from "../../components/diff.js";
 import { button, notice } from "../../components/parts.js";
 import { h } from "../../lib/render.js";
 import { Typed } from "./value.js";
@@ -19,16 +20,16 @@ export function outdated({ stored }, { isComparing, compare, replace, discard })
   const what = stored ? "changed" : "deleted";
   return notice(
     "warning",
-    h("p", null, `Somebody else has ${what} this key since you began. Nothing is overwritten, and your text is kept.`),
+    h("p", null, `Someone else has ${what} this key while you were editing it. Your changes are not saved yet.`),
     h(
       "div",
       { class: "actions" },
       // The same button in both cases, so that a double click does no harm.
-      button(isComparing ? "Hide theirs" : "Compare", { onclick: compare }),
+      button(isComparing ? "Hide differences" : "Compare", { onclick: compare }),
       isComparing
         ? [
-            button(stored ? "Replace theirs with mine" : "Create the key again", { kind: "danger", onclick: replace }),
-            button("Discard mine", { onclick: discard }),
+            button(stored ? "Overwrite with my version" : "Create the key again", { kind: "danger", onclick: replace }),
+            button("Discard my changes", { onclick: discard }),
           ]
         : null,
     ),
@@ -36,16 +37,16 @@ export function outdated({ stored }, { isComparing, compare, replace, discard })
 }
 
 /**
- * The stored value, with the lines marked that differ.
+ * What saving would change in the stored value.
  * @param {Draft} draft
  */
 export function theirs({ stored, typed, flags }) {
   return h(
     "section",
     { class: "theirs", "aria-labelledby": "theirs" },
-    h("h2", { id: "theirs", tabindex: "-1", created: (element) => element.focus() }, "Stored now"),
-    stored ? content(stored.value, typed) : h("p", null, "Nothing: the key was deleted."),
-    stored && stored.flags !== flags ? h("p", null, `Flags: ${stored.flags}. Yours: ${flags}.`) : null,
+    h("h2", { id: "theirs", tabindex: "-1", created: (element) => element.focus() }, "Differences"),
+    stored ? content(stored.value, typed) : h("p", null, "The key was deleted."),
+    stored && stored.flags !== flags ? h("p", null, `Stored flags: ${stored.flags}. Yours: ${flags}.`) : null,
   );
 }
 
@@ -56,34 +57,5 @@ export function theirs({ stored, typed, flags }) {
 function content(value, mine) {
   const own = Typed.of(value);
   const { text } = own.as(mine.form) ?? own;
-  const [before, changed, after] = compare(text, mine.text);
-  return h(
-    "pre",
-    // It scrolls, so the keyboard must reach it.
-    { tabindex: "0", role: "group", "aria-labelledby": "theirs" },
-    before,
-    changed === "" ? null : h("mark", null, changed),
-    after,
-  );
-}
-
-/**
- * Cuts a text into the lines that it has in common with another one at the start, those that differ, and those at the end.
- * @param {string} text
- * @param {string} other
- */
-function compare(text, other) {
-  const lines = text.split(/(?<=\n)/);
-  const others = other.split(/(?<=\n)/);
-  const shorter = Math.min(lines.length, others.length);
-  let start = 0;
-  while (start < shorter && lines[start] === others[start]) {
-    start += 1;
-  }
-  let end = 0;
-  while (end < shorter - start && lines.at(-1 - end) === others.at(-1 - end)) {
-    end += 1;
-  }
-  const rest = lines.length - end;
-  return [lines.slice(0, start), lines.slice(start, rest), lines.slice(rest)].map((part) => part.join(""));
+  return diff(text, mine.text);
 }

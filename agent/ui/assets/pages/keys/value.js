@@ -3,7 +3,7 @@
 import { formatJson } from "../../lib/json.js";
 
 /** @typedef {Uint8Array<ArrayBuffer>} Bytes */
-/** JSON is text that is checked before it is saved. @typedef {"text" | "json" | "base64"} Form */
+/** JSON, YAML and HCL are text that is checked before it is saved. @typedef {"text" | "json" | "yaml" | "hcl" | "base64"} Form */
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const encoder = new TextEncoder();
@@ -27,13 +27,14 @@ export class Typed {
   /**
    * Shows a value in the form that suits it.
    * @param {Bytes} bytes
+   * @param {Form} [language] The form for a text, if the name of the key suggests one.
    */
-  static of(bytes) {
+  static of(bytes, language) {
     const typed = typedText(bytes);
     if (!typed || INVISIBLE.test(typed.text)) {
       return typedBase64(bytes);
     }
-    return isStructure(typed.text) ? new Typed("json", typed.text, typed.lineEnd) : typed;
+    return new Typed(language ?? (isStructure(typed.text) ? "json" : "text"), typed.text, typed.lineEnd);
   }
 
   /**
@@ -102,7 +103,7 @@ export function fromBase64(text) {
   try {
     binary = atob(text);
   } catch {
-    throw new Error("This is not base64: it has A to Z, a to z, 0 to 9, + and /, and = at the end.");
+    throw new Error("Invalid base64: use only A-Z, a-z, 0-9, + and /, with = as padding.");
   }
   return Uint8Array.from(binary, (character) => character.charCodeAt(0));
 }

@@ -1,6 +1,7 @@
 /** The checks of a node and of its services. */
 
 import { checkOutput } from "../../components/checks.js";
+import { nothing } from "../../components/hidden.js";
 import { narrow } from "../../components/narrow.js";
 import { health } from "../../components/parts.js";
 import { SharedTableState, table } from "../../components/table.js";
@@ -29,7 +30,7 @@ export function checks(context, node) {
         label: "Checks",
         rows,
         key: (check) => check.CheckID,
-        empty: "No check matches.",
+        empty: node.data?.Checks.length ? "No check matches." : nothing(node, "checks", "This node has no checks."),
         state,
         columns: [
           { label: "Check", sort: nameOf, cell: nameOf },
@@ -38,7 +39,7 @@ export function checks(context, node) {
             label: "Service",
             sort: (check) => check.ServiceName,
             cell: ({ ServiceName }) =>
-              ServiceName ? h("a", { href: context.link("services", ServiceName) }, ServiceName) : "the node itself",
+              ServiceName ? h("a", { href: context.link("services", ServiceName) }, ServiceName) : "node check",
           },
           {
             label: "Output",

@@ -1,5 +1,6 @@
 /** The estimated round-trip times from a node to all others. */
 
+import { hidden, nothing } from "../../components/hidden.js";
 import { narrow } from "../../components/narrow.js";
 import { loaded } from "../../components/parts.js";
 import { SharedTableState, table } from "../../components/table.js";
@@ -24,7 +25,7 @@ export function roundTrips(context, name) {
         return h(
           "p",
           { class: "empty" },
-          "There is no estimate for this node. Agents report where they are soon after they have joined.",
+          "This node has no network coordinate yet. Agents report theirs shortly after joining.",
         );
       }
       const others = all.filter((entry) => entry.Node !== name && entry.Segment === own.Segment);
@@ -35,12 +36,16 @@ export function roundTrips(context, name) {
         texts: ({ node }) => [node],
       });
       return [
+        hidden(entries, "nodes", "node:read"),
         controls,
         table({
           label: "Round-trip times",
           rows,
           key: ({ node }) => node,
-          empty: others.length > 0 ? "No node matches." : "No other node has reported its coordinate.",
+          empty:
+            others.length > 0
+              ? "No node matches."
+              : nothing(entries, "other nodes", "No other node has a network coordinate."),
           state,
           columns: [
             {

@@ -1,6 +1,7 @@
 /** The services that run on a node. */
 
 import { checkSummary } from "../../components/checks.js";
+import { nothing } from "../../components/hidden.js";
 import { narrow } from "../../components/narrow.js";
 import { SharedTableState, table } from "../../components/table.js";
 import { tagList } from "../../components/tags.js";
@@ -20,7 +21,7 @@ export function services(context, node) {
   return () => {
     const { controls, rows } = narrow(context, {
       label: "Search services",
-      hint: "Name, id or tag",
+      hint: "Name, ID or tag",
       rows: node.data ? rowsOf(node.data) : [],
       texts: ({ service }) => [service.Service, service.ID, ...(service.Tags ?? [])],
       stateOf: (row) => worst(row.counts),
@@ -31,7 +32,9 @@ export function services(context, node) {
         label: "Services",
         rows,
         key: ({ service }) => service.ID,
-        empty: "No service runs on this node.",
+        empty: node.data?.Services.length
+          ? "No service matches."
+          : nothing(node, "services", "No services are registered on this node."),
         state,
         columns: [
           {

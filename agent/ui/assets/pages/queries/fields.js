@@ -7,41 +7,43 @@ import { SERVICE_NAMES } from "../../components/service-names.js";
 
 const TEMPLATE = choice(
   "Template.Type",
-  "Answers",
+  "Match",
   [
-    ["", "to its name"],
-    ["name_prefix_match", "to all names that begin with its name"],
+    ["", "exact name"],
+    ["name_prefix_match", "name prefix (template)"],
   ],
-  { hint: `The second makes it a template: texts below can contain \${name.full}, \${name.suffix} or \${match(1)}.` },
+  { hint: `In a template, the fields below can contain \${name.full}, \${name.suffix} or \${match(1)}.` },
 );
 
 /** @type {FormField[]} */
 const OF_TEMPLATES = [
   text("Template.Regexp", "Regular expression", { hint: `Its groups are \${match(1)} and so on.` }),
-  flag("Template.RemoveEmptyTags", "Leave out tags that turn out empty"),
+  flag("Template.RemoveEmptyTags", "Remove empty tags"),
 ];
 
 /** @type {FormField[]} */
 export const QUERY = [
-  text("Name", "Name", { hint: "Clients ask for this name." }),
+  text("Name", "Name", { hint: "Clients look up the query by this name." }),
   TEMPLATE,
   (slot) => (slot.read("Template.Type") ? OF_TEMPLATES.map((field) => field(slot)) : null),
-  part("Which instances", [
+  part("Instances", [
     text("Service.Service", "Service", { list: SERVICE_NAMES }),
-    text("Service.Near", "Nearest to", {
-      hint: "A node, or _agent for the agent that is asked. Empty means any order.",
+    text("Service.Near", "Near", {
+      hint: "Sorts by round-trip time from this node, or from the queried agent with _agent. Leave empty for random order.",
     }),
-    lines("Service.Tags", "Tags", { hint: "One in each line. With ! in front, instances must not have it." }),
-    pairs("Service.ServiceMeta", "Metadata of the service"),
-    pairs("Service.NodeMeta", "Metadata of the node"),
-    flag("Service.OnlyPassing", "Only instances without a warning"),
+    lines("Service.Tags", "Tags", { hint: "One per line. Prefix a tag with ! to exclude it." }),
+    pairs("Service.ServiceMeta", "Service metadata"),
+    pairs("Service.NodeMeta", "Node metadata"),
+    flag("Service.OnlyPassing", "Only passing instances"),
     flag("Service.Connect", "Only instances in the service mesh"),
   ]),
-  part("Where to look if there are none", [
-    lines("Service.Failover.Datacenters", "Datacenters", { hint: "In this order, one in each line." }),
-    number("Service.Failover.NearestN", "Nearest datacenters", { hint: "How many to try before those." }),
+  part("Failover", [
+    lines("Service.Failover.Datacenters", "Datacenters", { hint: "In this order, one per line." }),
+    number("Service.Failover.NearestN", "Nearest datacenters", {
+      hint: "The number of nearest datacenters to try first.",
+    }),
   ]),
-  text("DNS.TTL", "TTL of DNS answers", { hint: "Such as 10s. Empty means the agent's setting." }),
-  text("Session", "Session", { hint: "The query is deleted with this session. Empty means it stays." }),
-  text("Token", "Token", { hint: "The query runs with it. Empty means the token of whoever asks." }),
+  text("DNS.TTL", "DNS TTL", { hint: "Such as 10s. Defaults to the agent's setting." }),
+  text("Session", "Session", { hint: "The query is deleted when this session is invalidated. Optional." }),
+  text("Token", "Token", { hint: "The query runs with this token. Defaults to the token of the request." }),
 ];

@@ -1,5 +1,6 @@
 /** The list of prepared queries. */
 
+import { hidden, nothing } from "../../components/hidden.js";
 import { heading, loaded } from "../../components/parts.js";
 import { finds, searchField } from "../../components/search.js";
 import { TableState, table } from "../../components/table.js";
@@ -20,9 +21,9 @@ export function queryList(context) {
   const state = new TableState(context.update);
   const mayCreate = context.rightToAny("query", "write", queryNames(context));
   return {
-    title: () => "Queries",
+    title: () => "Prepared queries",
     view: () => [
-      heading("Queries", {
+      heading("Prepared queries", {
         actions: mayCreate.allowed
           ? h("a", { class: "button main", href: context.link("queries", "create") }, "Create query")
           : null,
@@ -30,7 +31,7 @@ export function queryList(context) {
       h(
         "p",
         null,
-        "A prepared query finds healthy instances of a service, by HTTP or DNS, and elsewhere if there are none.",
+        "A prepared query looks up healthy instances of a service over HTTP or DNS, with optional failover to other datacenters.",
       ),
       searchField({
         label: "Search queries",
@@ -38,7 +39,10 @@ export function queryList(context) {
         value: context.option("search"),
         search: (text) => context.setOption("search", text),
       }),
-      loaded(queries, (all) => show(context, all, state)),
+      loaded(queries, (all) => [
+        hidden(queries, "queries", "query:read"),
+        show(context, all, state, nothing(queries, "prepared queries", "There are no prepared queries.")),
+      ]),
     ],
   };
 }
@@ -61,16 +65,17 @@ async function queryNames({ dc, signal }) {
  * @param {Context} context
  * @param {Query[]} all
  * @param {TableState} state
+ * @param {string} none The text without queries.
  */
-function show(context, all, state) {
+function show(context, all, state, none) {
   const words = context.option("search").toLowerCase().split(/\s+/).filter(Boolean);
   return table({
-    label: "Queries",
+    label: "Prepared queries",
     rows: all
       .filter((query) => finds({ words }, [titleOf(query), query.ID, query.Service.Service]))
       .toSorted((one, other) => titleOf(one).localeCompare(titleOf(other))),
     key: (query) => query.ID,
-    empty: words.length > 0 ? "No query matches the search." : "There is no query that you can see.",
+    empty: words.length > 0 ? "No query matches the search." : none,
     state,
     columns: [
       {
@@ -80,7 +85,7 @@ function show(context, all, state) {
       },
       { label: "Service", sort: ({ Service }) => Service.Service, cell: ({ Service }) => Service.Service },
       { label: "Failover", cell: failover },
-      { label: "Template", cell: (query) => (isTemplate(query) ? "answers all names that begin with it" : null) },
+      { label: "Template", cell: (query) => (isTemplate(query) ? "name prefix match" : null) },
     ],
   });
 }

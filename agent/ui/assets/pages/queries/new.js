@@ -19,14 +19,14 @@ export function newQuery(context) {
   const create = () =>
     draft.save(async (query) => {
       const { data } = await request("POST", "/v1/query", { query: { dc: context.dc }, body: query });
-      context.say("The query is created.");
+      context.say("Created the query.");
       context.go(context.link("queries", data.ID), true);
       return query;
     });
   return {
     title: () => "New query",
     view: () => [
-      heading("New query", { above: h("a", { href: context.link("queries") }, "Queries") }),
+      heading("New query", { above: h("a", { href: context.link("queries") }, "Prepared queries") }),
       services.view(),
       editor(draft, { fields: QUERY, save: create, saveLabel: "Create query" }),
     ],

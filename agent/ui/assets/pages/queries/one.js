@@ -42,17 +42,17 @@ export function oneQuery(context, id) {
       return editable((await get(url, { query })).data[0]);
     });
     if (isSaved) {
-      context.say("The query is saved.");
+      context.say("Saved the query.");
     }
   };
   const askToDelete = (/** @type {string} */ title) =>
     question.ask({
       title: "Delete this query?",
-      text: () => h("p", null, `Clients that ask for ${title} get no answer then.`),
+      text: () => h("p", null, `Lookups of ${title} will fail.`),
       action: "Delete query",
       run: async () => {
         await request("DELETE", url, { query });
-        context.say(`The query ${title} is deleted.`);
+        context.say(`Deleted the query ${title}.`);
         context.go(context.link("queries"), true);
       },
     });
@@ -70,7 +70,7 @@ export function oneQuery(context, id) {
       const data = draft.form ? queries.data : undefined;
       return [
         heading(title(), {
-          above: h("a", { href: context.link("queries") }, "Queries"),
+          above: h("a", { href: context.link("queries") }, "Prepared queries"),
           actions:
             data && mayWrite?.allowed
               ? button("Delete", { kind: "danger", onclick: () => askToDelete(title()) })

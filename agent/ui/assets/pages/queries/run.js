@@ -82,13 +82,13 @@ export class QueryRun {
         isTemplate(query) ? this.nameField(query) : null,
         h("button", { type: "submit", class: "button" }, "Run"),
       ),
-      h("div", { role: "status" }, this.error ? failure(this.error, "No query answers to this name.") : null),
+      h("div", { role: "status" }, this.error ? failure(this.error, "No query matches this name.") : null),
       this.result ? this.found(this.result) : null,
       this.explained
         ? h(
             "details",
             { key: "explained" },
-            h("summary", null, "What the template becomes"),
+            h("summary", null, "Rendered template"),
             h("pre", null, showJson(this.explained)),
           )
         : null,
@@ -131,7 +131,7 @@ export class QueryRun {
         label: "Instances",
         rows: Nodes,
         key: ({ Node, Service }) => `${Node.Node}/${Service.ID}`,
-        empty: "No instance matches. Look at the health of the service, and at the tags and metadata of the query.",
+        empty: "No instance matches. Check the health of the service, and the tags and metadata of the query.",
         state: this.state,
         columns: [
           { label: "Node", cell: ({ Node }) => h("a", { href: this.context.link("nodes", Node.Node) }, Node.Node) },

@@ -1,6 +1,7 @@
 /** The services that a gateway exposes. */
 
 import { checkSummary } from "../../components/checks.js";
+import { nothing } from "../../components/hidden.js";
 import { loaded } from "../../components/parts.js";
 import { TableState, table } from "../../components/table.js";
 import { checksOf } from "../../lib/catalog.js";
@@ -21,7 +22,11 @@ export function exposed(context, name) {
         label: "Services behind the gateway",
         rows,
         key: ({ Name }) => Name,
-        empty: "No service is behind this gateway. Its config entry names them.",
+        empty: nothing(
+          services,
+          "linked services",
+          "No services are linked to this gateway. Add them to its config entry.",
+        ),
         state,
         columns: [
           {

@@ -1,7 +1,7 @@
 /** The instances of a service, each with its checks and those of its sidecar proxy. */
 
-import { checkList, checkSummary } from "../../components/checks.js";
-import { hidden } from "../../components/hidden.js";
+import { checkList, checkStatus } from "../../components/checks.js";
+import { hidden, nothing } from "../../components/hidden.js";
 import { icon } from "../../components/icons.js";
 import { metadata } from "../../components/metadata.js";
 import { narrow } from "../../components/narrow.js";
@@ -97,9 +97,9 @@ export function instanceList(context, name, instances) {
       const { all } = instances;
       const selected = all.filter((row) => isSelected(context, row));
       const label = "Search instances";
-      const listed = narrow(context, { label, hint: "Id, node, address, tag or metadata", rows: all, texts, stateOf });
+      const listed = narrow(context, { label, hint: "ID, node, address, tag or metadata", rows: all, texts, stateOf });
       return [
-        hidden(instances.own, "instances"),
+        hidden(instances.own, "instances", "service:read", "node:read"),
         selected.length > 0
           ? h("p", null, "One instance of this service. ", h("a", { href: context.link("services", name) }, "Show all"))
           : listed.controls,
@@ -108,7 +108,10 @@ export function instanceList(context, name, instances) {
           rows: selected.length > 0 ? selected : listed.rows,
           key: keyOf,
           below: (row) => (isOpen(row) ? details(context, name, row) : null),
-          empty: all.length > 0 ? "No instance matches." : `No instance of ${name} is registered.`,
+          empty:
+            all.length > 0
+              ? "No instance matches."
+              : nothing(instances.own, `instances of ${name}`, `No instance of ${name} is registered.`),
           state,
           columns: columns(context, isOpen, toggle),
         }),
@@ -155,7 +158,7 @@ function columns(context, isOpen, toggle) {
           row.Service.ID,
         ),
     },
-    { label: "Status", sort: (row) => urgency(stateOf(row)), cell: (row) => checkSummary(count(row.Checks)) },
+    { label: "Status", sort: (row) => urgency(stateOf(row)), cell: (row) => checkStatus(row.Checks) },
     {
       label: "Node",
       sort: (row) => row.Node.Node,
@@ -177,12 +180,14 @@ function details(context, name, row) {
   const upstreams = [row, ...proxies].flatMap((one) => one.Service.Proxy?.Upstreams ?? []);
   const tagged = Object.entries(Service.TaggedAddresses ?? {});
   return [
-    row.Checks.length > 0 ? checkList(context, row.Checks, name) : h("p", { class: "empty" }, "It has no checks."),
+    row.Checks.length > 0
+      ? checkList(context, row.Checks, name)
+      : h("p", { class: "empty" }, "This instance has no checks."),
     facts([
       ["Ports", some((Service.Ports ?? []).map((one) => h("div", null, `${one.Name}: ${one.Port}`)))],
       ["Sidecar proxy", some(proxies.map((one) => h("div", null, `${one.Service.ID} at ${addressOf(one)}`)))],
       ["Upstreams", some(upstreams.map((one) => upstream(context, one)))],
-      ["Other addresses", some(tagged.map(([tag, at]) => h("div", null, `${tag}: ${hostPort(at.Address, at.Port)}`)))],
+      ["Tagged addresses", some(tagged.map(([tag, at]) => h("div", null, `${tag}: ${hostPort(at.Address, at.Port)}`)))],
     ]),
     metadata(Service.Meta),
     h("a", { href: context.link("services", name, "instances", Node.Node, Service.ID) }, "Link to this instance"),

@@ -1,5 +1,6 @@
 /** The intentions that decide about the connections of a service. */
 
+import { nothing } from "../../components/hidden.js";
 import { health, loaded, section } from "../../components/parts.js";
 import { TableState, table } from "../../components/table.js";
 import { describeRequests } from "../../lib/intentions.js";
@@ -19,7 +20,7 @@ export function intentions(context, name) {
     h(
       "p",
       null,
-      "The first that fits decides. If none does, the default policy of the ACLs decides. ",
+      "Listed by precedence: the first match applies. Without a match, the default policy applies. ",
       h("a", { href: context.link("intentions") }, "All intentions"),
     ),
     section(`Connections to ${name}`, to()),
@@ -42,11 +43,11 @@ function matching(context, name, by) {
         label: `Intentions with ${name} as the ${by}`,
         rows: Object.values(byName).flat(),
         key: ({ SourceName, DestinationName }) => `${SourceName} ${DestinationName}`,
-        empty: "There is no intention for them.",
+        empty: nothing(found, "intentions", "No intention matches. The default policy applies."),
         state,
         columns: [
-          { label: "From", cell: ({ SourceName }) => party(context, SourceName) },
-          { label: "To", cell: ({ DestinationName }) => party(context, DestinationName) },
+          { label: "Source", cell: ({ SourceName }) => party(context, SourceName) },
+          { label: "Destination", cell: ({ DestinationName }) => party(context, DestinationName) },
           { label: "Connections", cell: decision },
           { label: "Description", cell: ({ Description }) => Description },
           { label: "Intention", cell: (intention) => link(context, intention) },

@@ -1,10 +1,12 @@
 /** Where requests to a service go, by its routers, splitters and resolvers. */
 
+import { diagram } from "../../components/diagram.js";
 import { loaded, section } from "../../components/parts.js";
 import { TableState, table } from "../../components/table.js";
 import { path } from "../../lib/http.js";
 import { describeMatch } from "../../lib/http-match.js";
 import { h } from "../../lib/render.js";
+import { address } from "../../lib/routes.js";
 
 /** @typedef {import("../../lib/page.js").Context} Context */
 
@@ -37,24 +39,95 @@ export function routing(context, name) {
       }
       const rows = (start.Routes ?? [{ NextNode: Chain.StartNode }]).map((route, at) => ({
         at,
-        match: describeMatch(route.Definition?.Match?.HTTP),
+        match: describeMatch(route.Definition?.Match?.HTTP) || (at > 0 ? "all other requests" : "all requests"),
         shares: shares(Chain, route.NextNode),
       }));
       return section(
-        `Where requests to ${name} go`,
-        table({
-          label: "Routes",
-          rows,
-          key: ({ at }) => String(at),
-          empty: null,
-          state,
-          columns: [
-            { label: "Requests", cell: ({ match, at }) => match || (at > 0 ? "all others" : "all") },
-            { label: "Go to", cell: ({ shares }) => shares.map((share) => goal(context, Chain, share)) },
-          ],
-        }),
+        "Routing",
+        diagram(
+          stages(context, Chain, rows),
+          table({
+            label: "Routes",
+            rows,
+            key: ({ at }) => String(at),
+            empty: null,
+            state,
+            columns: [
+              { label: "Match", cell: ({ match }) => match },
+              { label: "Destination", cell: ({ shares }) => shares.map((share) => goal(context, Chain, share)) },
+            ],
+          }),
+        ),
       );
     });
+}
+
+/**
+ * The columns of the diagram. Those without content are left out.
+ * @param {Context} context
+ * @param {Chain} chain
+ * @param {{at: number, match: string, shares: Share[]}[]} routes
+ * @returns {import("../../components/diagram.js").Column[]}
+ */
+function stages(context, chain, routes) {
+  const splits = routes.flatMap(({ at, shares }) =>
+    shares.map(({ weight, step }, index) => ({ route: at, id: `${at} ${index}`, weight, resolver: step.Resolver })),
+  );
+  const hasSplits = splits.length > routes.length;
+  const targetOf = (/** @type {typeof splits[0]} */ split) => ({ id: split.resolver?.Target ?? "" });
+  const failovers = new Map(splits.map((split) => [targetOf(split).id, split.resolver?.Failover?.Targets ?? []]));
+  const columns = [
+    {
+      title: "Routes",
+      boxes: routes.map(({ at, match }) => ({
+        id: String(at),
+        content: h("div", { class: "wrapped", title: match }, match),
+        to: splits.filter(({ route }) => route === at).map((split) => (hasSplits ? { id: split.id } : targetOf(split))),
+      })),
+    },
+    {
+      title: "Splits",
+      isNarrow: true,
+      boxes: hasSplits
+        ? splits.map((split) => ({ id: split.id, content: percent(split.weight), to: [targetOf(split)] }))
+        : [],
+    },
+    {
+      title: "Resolvers",
+      boxes: [...failovers].map(([id, others]) => ({
+        ...targetBox(context, chain, id),
+        to: others.map((other) => ({ id: other, style: /** @type {const} */ ("conditional") })),
+      })),
+    },
+    {
+      title: "Failover",
+      boxes: [...new Set([...failovers.values()].flat())].map((id) => targetBox(context, chain, id)),
+    },
+  ];
+  return columns.filter(({ boxes }) => boxes.length > 0);
+}
+
+/**
+ * @param {Context} context
+ * @param {Chain} chain
+ * @param {string} id
+ */
+function targetBox(context, chain, id) {
+  const { Service = id, ServiceSubset, Datacenter } = chain.Targets[id] ?? {};
+  const detail = [ServiceSubset && `subset ${ServiceSubset}`, Datacenter].filter(Boolean).join(", ");
+  const href = address(Datacenter || context.dc, "services", Service);
+  return {
+    id,
+    content: [
+      h("div", { class: "line" }, h("a", { href, title: Service, tabindex: "-1" }, Service)),
+      h("div", { class: "line detail" }, h("span", { title: detail }, detail)),
+    ],
+  };
+}
+
+/** @param {number} weight */
+function percent(weight) {
+  return `${Number(weight.toFixed(2))}%`;
 }
 
 /**
@@ -84,10 +157,10 @@ function goal(context, chain, { weight, step: { Resolver } }) {
   return h(
     "div",
     null,
-    weight < 100 ? `${Number(weight.toFixed(2))} % ` : null,
+    weight < 100 ? `${percent(weight)} ` : null,
     target(context, chain, Resolver?.Target),
     failover.length > 0
-      ? [", or if it fails ", failover.map((one, at) => [at > 0 ? ", " : "", target(context, chain, one)])]
+      ? [", failover to ", failover.map((one, at) => [at > 0 ? ", " : "", target(context, chain, one)])]
       : null,
   );
 }
@@ -104,7 +177,7 @@ function target(context, chain, id = "") {
   }
   const { Service, ServiceSubset, Datacenter } = target;
   return [
-    h("a", { href: context.link("services", Service) }, Service),
+    h("a", { href: address(Datacenter || context.dc, "services", Service) }, Service),
     ServiceSubset ? `, subset ${ServiceSubset}` : null,
     Datacenter && Datacenter !== context.dc ? ` in ${Datacenter}` : null,
   ];

@@ -1,6 +1,7 @@
 /** The tags of a service, each with the name under which DNS finds the instances that have it. */
 
 import { copyable } from "../../components/copy.js";
+import { nothing } from "../../components/hidden.js";
 import { loaded } from "../../components/parts.js";
 import { TableState, table } from "../../components/table.js";
 import { dnsName } from "../../lib/dns.js";
@@ -25,7 +26,7 @@ export function tags(context, name, instances) {
         label: "Tags",
         rows: [...counts].toSorted(([a], [b]) => a.localeCompare(b)),
         key: ([tag]) => tag,
-        empty: "No instance has a tag.",
+        empty: nothing(instances.own, "tags", "No instance has a tag."),
         state,
         columns: [
           { label: "Tag", sort: ([tag]) => tag, cell: ([tag]) => tag },

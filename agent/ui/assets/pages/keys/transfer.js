@@ -1,0 +1,158 @@
+/** Exports a folder to a file, and imports such a file after a preview. */
+
+import { checkbox } from "../../components/form.js";
+import { chooseFile, saveFile } from "../../lib/files.js";
+import { number, plural, size } from "../../lib/format.js";
+import { ApiError, get, path } from "../../lib/http.js";
+import { h } from "../../lib/render.js";
+import { parseExact, readArchive, writeArchive } from "./archive.js";
+import { isSame } from "./draft.js";
+import { writeKey } from "./store.js";
+import { fromBase64 } from "./value.js";
+
+/** @typedef {import("../../lib/page.js").Context} Context */
+/** @typedef {{Key: string, Flags: string, Value: string | null, ModifyIndex: string}} Row */
+/** @typedef {import("./archive.js").Item & {modified: number}} Write `modified` is 0 for a new key. */
+
+/** The browser holds the file in memory several times. */
+const FILE_BYTES_MAX = 64 * 1_024 * 1_024;
+/** How many keys of each kind the preview names. */
+const NAMED_MAX = 5;
+
+/**
+ * @param {Context} context
+ * @param {string} folder
+ */
+export async function exportFolder(context, folder) {
+  try {
+    const { rows, isFiltered } = await readFolder(context, folder);
+    saveFile(`${folder.replaceAll("/", "-").slice(0, -1) || "kv"}.json`, writeArchive(rows));
+    const rest = isFiltered ? " Keys for which your token lacks key:read are missing." : "";
+    context.say(`Exported ${plural(rows.length, "key")}.${rest}`, isFiltered);
+  } catch (error) {
+    context.say(`Export failed: ${messageOf(error)}`, true);
+  }
+}
+
+/**
+ * @param {Context} context
+ * @param {import("../../components/question.js").Question} question
+ * @param {string} folder
+ */
+export function importFolder(context, question, folder) {
+  chooseFile((file) => {
+    /** @type {Awaited<ReturnType<typeof plan>> | undefined} */
+    let planned;
+    let overwrites = false;
+    const writes = () => (planned ? [...planned.added, ...(overwrites ? planned.changed : [])] : []);
+    /** Keys that this dialog has written, so that another attempt goes on after them. @type {Set<string>} */
+    const done = new Set();
+    const choose = (/** @type {import("../../lib/render.js").FieldEvent} */ event) => {
+      overwrites = event.currentTarget.checked;
+      context.update();
+    };
+    question.ask({
+      title: `Import ${file.name}?`,
+      action: "Import keys",
+      kind: "main",
+      prepare: async () => {
+        planned = await plan(context, folder, file);
+      },
+      isReady: () => writes().length > 0,
+      text: () =>
+        planned && [
+          planned.prefix ? h("p", null, "The keys get the prefix ", h("code", null, planned.prefix), ".") : null,
+          preview(plural(planned.added.length, "new key"), planned.added),
+          preview(`${plural(planned.changed.length, "existing key")} with a different value or flags`, planned.changed),
+          h("p", null, plural(planned.unchanged, "unchanged key")),
+          planned.changed.length > 0
+            ? checkbox("Overwrite existing keys", { input: { id: "overwrite", checked: overwrites, onchange: choose } })
+            : null,
+          done.size > 0 ? h("p", { role: "status" }, `Imported ${number(done.size)} so far.`) : null,
+        ],
+      run: async () => {
+        const all = writes();
+        for (const write of all.filter(({ key }) => !done.has(key))) {
+          await store(context, write, `Import stopped after ${number(done.size)} of ${plural(all.length, "key")}`);
+          done.add(write.key);
+          context.update();
+        }
+        context.say(`Imported ${plural(done.size, "key")}.`);
+      },
+    });
+  });
+}
+
+/**
+ * @param {Context} context
+ * @param {Write} write
+ * @param {string} progress
+ */
+async function store(context, write, progress) {
+  const isWritten = await writeKey(context, write.key, write, write.modified).catch((error) => {
+    throw new Error(`${progress}, at ${write.key}: ${messageOf(error)}`);
+  });
+  if (!isWritten) {
+    throw new Error(`${progress}: ${write.key} has changed since the preview. Close this dialog and import again.`);
+  }
+}
+
+/**
+ * Compares a file with the folder. An export of this folder goes back where it was; any other file goes below the folder.
+ * @param {Context} context
+ * @param {string} folder
+ * @param {File} file
+ */
+async function plan(context, folder, file) {
+  if (file.size > FILE_BYTES_MAX) {
+    throw new Error(`The file is larger than ${size(FILE_BYTES_MAX)}. Import it with: agent kv import @FILE`);
+  }
+  const items = readArchive(await file.text());
+  const prefix = items.every(({ key }) => key.startsWith(folder)) ? "" : folder;
+  const stored = new Map((await readFolder(context, folder)).rows.map((row) => [row.Key, row]));
+  const writes = items.flatMap((item) => {
+    const key = prefix + item.key;
+    const row = stored.get(key);
+    const isUnchanged = row && isSame(item, { flags: row.Flags, value: fromBase64(row.Value ?? "") });
+    return isUnchanged ? [] : [{ ...item, key, modified: Number(row?.ModifyIndex ?? 0) }];
+  });
+  return {
+    prefix,
+    added: writes.filter(({ modified }) => modified === 0),
+    changed: writes.filter(({ modified }) => modified > 0),
+    unchanged: items.length - writes.length,
+  };
+}
+
+/**
+ * @param {Context} context
+ * @param {string} folder
+ * @returns {Promise<{rows: Row[], isFiltered: boolean}>}
+ */
+async function readFolder({ dc, signal }, folder) {
+  try {
+    const options = { query: { dc, recurse: true }, decode: parseExact, signal };
+    const { data, headers } = await get(path`/v1/kv/${folder}`, options);
+    return { rows: data, isFiltered: headers.get("X-Consul-Results-Filtered-By-ACLs") === "true" };
+  } catch (error) {
+    if (error instanceof ApiError && error.status === 404) {
+      return { rows: [], isFiltered: false };
+    }
+    throw error;
+  }
+}
+
+/**
+ * @param {string} title
+ * @param {Write[]} writes
+ */
+function preview(title, writes) {
+  const names = writes.slice(0, NAMED_MAX).map(({ key }) => h("li", { key }, h("code", null, key)));
+  const rest = writes.length > NAMED_MAX ? h("li", null, `and ${number(writes.length - NAMED_MAX)} more`) : null;
+  return h("div", null, h("p", null, title), names.length > 0 ? h("ul", { class: "preview" }, names, rest) : null);
+}
+
+/** @param {unknown} error */
+function messageOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}
