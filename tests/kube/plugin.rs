@@ -44,6 +44,25 @@ impl<'a> Plugin<'a> {
         command
     }
 
+    /// Runs a command line in a shell that finds the plugin, and returns its stdout.
+    fn shell(&self, line: &str) -> String {
+        let mut shell = Command::new("sh");
+        let plugin = self.command(&[]);
+        let variables = plugin.get_envs();
+        shell.envs(variables.filter_map(|(name, value)| Some((name, value?))));
+        let output = shell.args(["-c", line]).output().expect("sh starts");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Waits until a command line prints a remedy that starts with `start`, and returns that.
+    fn remedy(&self, line: &str, start: &str) -> String {
+        wait_for(&format!("a remedy with {start}"), || {
+            let text = self.shell(line);
+            let found = text.lines().find(|line| line.trim().starts_with(start));
+            found.map(str::to_owned).ok_or(text)
+        })
+    }
+
     /// Runs it. Returns its stdout, or its stderr if it failed.
     fn run(&self, arguments: &[&str]) -> Result<String, String> {
         let output = self.command(arguments).output().expect("kubectl starts");
@@ -118,6 +137,37 @@ fn the_plugin_shows_status_bootstrap_log_logs_and_a_report() {
         "there is no server \"9\": c-server-0, c-server-1, c-server-2",
     );
     check_report(&plugin);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn the_remedies_of_the_status_work_as_printed() {
+    let env = TestEnv::new("plugin-remedies");
+    let plugin = Plugin::in_env(&env);
+    env.apply("c", crate::secure::with_security(json!({"servers": 3})));
+    let before = env.wait_ready("c");
+    let agent = |verb: &str| {
+        let namespace = &env.namespace;
+        format!(
+            "kubectl exec c-server-0 -n {namespace} -- /bin/agent {verb} -token-file=/consul/secure/token"
+        )
+    };
+    plugin.shell(&format!("{} -enable -reason=broken", agent("maint")));
+    let status = format!("kubectl consulcluster status -n {}", env.namespace);
+    let checks = plugin.shell(&plugin.remedy(&status, "kubectl exec"));
+    assert!(checks.contains("broken"), "{checks}");
+
+    for number in [1, 2] {
+        let claim = Resource::CLAIMS.one(&env.namespace, &format!("data-c-server-{number}"));
+        env.kube.delete(&claim).expect("deleted");
+    }
+    for number in [1, 2] {
+        env.kill_pod(&format!("c-server-{number}"));
+    }
+    let status = plugin.remedy(&agent("status"), "kubectl consulcluster status");
+    plugin.shell(&plugin.remedy(&status, "kubectl patch"));
+    let after = env.wait_ready("c");
+    assert_eq!(before["status"]["clusterID"], after["status"]["clusterID"]);
 }
 
 /// Collects a report on cluster `c`, which has three servers and [`TOKEN`].

@@ -37,7 +37,7 @@ pub(super) fn expand(
             several => {
                 let all = several.join(" ");
                 return invalid(format!(
-                    "{key}: {text:?} gives several addresses: {all}. Select one, for example with GetPrivateIP"
+                    "{key}: {text:?} resolves to several addresses: {all}. Select one, for example with GetPrivateIP"
                 ));
             }
         };
@@ -104,7 +104,7 @@ fn addresses(key: &str, template: &str, network: &Network) -> Result<Vec<String>
 }
 
 fn no_address(template: &str) -> String {
-    format!("{template:?} gives no address on this machine")
+    format!("{template:?} resolves to no address on this machine")
 }
 
 #[cfg(test)]

@@ -139,7 +139,7 @@ impl Api {
             .await
             .is_err()
         {
-            tracing::debug!(target: "http", "some requests were cut off");
+            tracing::debug!(target: "http", "some requests were aborted");
             task.abort();
         }
         if let Some(audit) = self.audit {

@@ -147,7 +147,11 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
         .clone()
         .unwrap_or_else(|| config.default_namespace.clone());
     let client = client::for_commands(config)?;
-    let context = read::KubeContext { client, namespace };
+    let context = read::KubeContext {
+        client,
+        namespace,
+        name: args.kube_args.context.clone(),
+    };
     match args.command {
         Command::Status { cluster, watch } => {
             read::status(&context, cluster.as_deref(), watch).await

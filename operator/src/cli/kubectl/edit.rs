@@ -240,6 +240,7 @@ mod tests {
         KubeContext {
             client: Client::new(service, "prod"),
             namespace: "prod".to_owned(),
+            name: None,
         }
     }
 

@@ -26,6 +26,8 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct KubeContext {
     pub(super) client: Client,
     pub(super) namespace: String,
+    /// Name of the context in the kubeconfig, if the user gave one.
+    pub(super) name: Option<String>,
 }
 
 impl KubeContext {
@@ -166,7 +168,13 @@ async fn findings(agents: &Agents, server: Option<&Target>) -> Option<Findings> 
 
 /// How remedies reach the cluster, and through this server its API.
 fn access(context: &KubeContext, cluster: &ConsulCluster, server: Option<&Target>) -> Access {
-    let scope = format!("--namespace {}", quote(&context.namespace));
+    let mut scope = format!("--namespace {}", quote(&context.namespace));
+    scope.extend(
+        context
+            .name
+            .iter()
+            .map(|name| format!(" --context {}", quote(name))),
+    );
     let resource = format!("{} {scope}", cluster.name_any());
     let pod = server.map_or("", |server| &server.pod);
     let has_token = server.is_some_and(|server| server.credentials.management.is_some());

@@ -194,6 +194,7 @@ async fn report(may_read_secrets: bool) -> BTreeMap<String, String> {
     let context = KubeContext {
         client: client(may_read_secrets),
         namespace: "prod".to_owned(),
+        name: None,
     };
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("report.tar.gz");
