@@ -10,7 +10,14 @@ pub(crate) fn of_pod(variable: &dyn Fn(&str) -> Option<String>) -> Option<String
 /// `NAMESPACE/NAME` of the ConsulCluster in whose pod this process runs, as a server or a client.
 pub(crate) fn of_process() -> Option<String> {
     let variable = |name: &str| std::env::var(name).ok();
-    of_pod(&variable).or_else(|| of_pod_in("client", &variable))
+    of_pod(&variable)
+        .or_else(|| of_pod_in("client", &variable))
+        .or_else(|| {
+            of_daemon_set(
+                &variable("POD_NAME")?,
+                &fs::read_to_string("/etc/resolv.conf").ok()?,
+            )
+        })
 }
 
 fn of_pod_in(role: &str, variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
@@ -20,6 +27,14 @@ fn of_pod_in(role: &str, variable: &dyn Fn(&str) -> Option<String>) -> Option<St
         let hosts = fs::read_to_string("/etc/hosts").ok()?;
         namespace(&hosts, &format!("{pod}.{name}-{role}."))
     })?;
+    Some(format!("{namespace}/{name}"))
+}
+
+/// Pods of a DaemonSet have a random suffix and no entry in the hosts file. Their first search domain is
+/// `NAMESPACE.svc.DOMAIN`.
+fn of_daemon_set(pod: &str, resolv_conf: &str) -> Option<String> {
+    let name = pod.rsplit_once('-')?.0.strip_suffix("-client-agent")?;
+    let namespace = namespace(resolv_conf, "")?;
     Some(format!("{namespace}/{name}"))
 }
 
@@ -34,6 +49,15 @@ fn namespace(hosts: &str, pod_and_service: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pod_of_the_daemon_set_finds_its_cluster() {
+        let resolv_conf =
+            "search prod.svc.cluster.local svc.cluster.local\nnameserver 10.96.0.10\n";
+        let found = of_daemon_set("c-client-agent-x7k2p", resolv_conf);
+        assert_eq!(found.as_deref(), Some("prod/c"));
+        assert_eq!(of_daemon_set("web-x7k2p", resolv_conf), None);
+    }
 
     #[test]
     fn the_namespace_is_in_the_hosts_file_of_the_pod() {

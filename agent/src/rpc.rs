@@ -141,7 +141,10 @@ pub enum Request {
         request: StateRequest,
     },
     /// What this server knows without a leader. Only for servers with the gossip tag `release`.
-    Status,
+    Status {
+        /// Whether to count the catalog. Only that needs a token, which a server without data cannot resolve.
+        catalog: bool,
+    },
 }
 
 /// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
@@ -243,6 +246,7 @@ impl Request {
             Self::Peers
             | Self::RaftConfiguration(_)
             | Self::ReadIndex { .. }
+            | Self::Status { catalog: false }
             | Self::StateCheck { .. } => None,
             _ => self.needs_cluster().then_some(""),
         }

@@ -73,10 +73,10 @@ pub async fn run(cli: Cli) -> anyhow::Result<()> {
     }
 }
 
-/// A status command has printed that the cluster is not ready.
+/// A status command has printed that the cluster is stalled.
 #[derive(Debug, thiserror::Error)]
-#[error("the cluster is not ready")]
-pub struct NotReady;
+#[error("the cluster is stalled")]
+pub struct Stalled;
 
 /// An error with its causes, each one once.
 pub fn message(error: &anyhow::Error) -> String {

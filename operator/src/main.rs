@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser;
-use operator::cli::{Cli, NotReady, arguments, completions};
+use operator::cli::{Cli, Stalled, arguments, completions};
 
 fn main() -> ExitCode {
     let given: Vec<_> = std::env::args_os().collect();
@@ -33,7 +33,7 @@ fn main() -> ExitCode {
     };
     match runtime.block_on(operator::cli::run(cli)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) if error.is::<NotReady>() => ExitCode::from(2),
+        Err(error) if error.is::<Stalled>() => ExitCode::from(2),
         Err(error) => {
             eprintln!("Error: {}", operator::cli::message(&error));
             ExitCode::FAILURE

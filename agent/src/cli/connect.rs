@@ -118,7 +118,8 @@ async fn set_config(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Gives the CA a new private key, and so a new self-signed root certificate. The old root cross-signs it, and stays
-/// trusted until the certificates that it signed have expired. Other settings are kept.
+/// trusted until the certificates that it signed have expired. Other settings are kept. The key is stored as
+/// PrivateKey: a later set-config without one rotates the root again.
 #[derive(Parser)]
 struct RotateFlags {
     #[command(flatten)]
@@ -140,8 +141,13 @@ async fn rotate(args: &[String], io: &mut Io<'_>) -> CommandResult {
             "The root certificate was supplied as RootCert. Set a new RootCert and PrivateKey with 'agent connect ca set-config', or add -force for a self-signed root.".to_owned(),
         ));
     }
-    let algorithm = match settings.get("PrivateKeyBits").and_then(Value::as_u64) {
-        Some(384) => &rcgen::PKCS_ECDSA_P384_SHA384,
+    // A number, or a string with it.
+    let bits = settings
+        .get("PrivateKeyBits")
+        .map(Value::to_string)
+        .unwrap_or_default();
+    let algorithm = match bits.trim_matches('"') {
+        "384" => &rcgen::PKCS_ECDSA_P384_SHA384,
         _ => &rcgen::PKCS_ECDSA_P256_SHA256,
     };
     let key = rcgen::KeyPair::generate_for(algorithm);

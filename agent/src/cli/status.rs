@@ -142,6 +142,21 @@ fn or<'a>(text: &'a str, empty: &'a str) -> &'a str {
 }
 
 impl Diagnosis {
+    /// Whether the quorum depends on the server that has answered, because another one is down.
+    pub(super) fn is_essential(&self) -> bool {
+        let (own, others): (Vec<&Server>, Vec<&Server>) = self
+            .servers
+            .iter()
+            .partition(|server| server.name == self.node);
+        self.failure_tolerance == 0
+            && own
+                .iter()
+                .any(|server| server.healthy && server.status != "non-voter")
+            && others
+                .iter()
+                .any(|server| !server.healthy && server.status != "non-voter")
+    }
+
     fn print(&self) -> String {
         let release = format!("{} {}", crate::PRODUCT, or(&self.release, "0.2.0"));
         let agent = match self.node.as_str() {
@@ -172,16 +187,16 @@ impl Diagnosis {
             text.push('\n');
             text.push_str(&self.servers());
         }
-        text.push_str(&match (&self.problems[..], self.catalog) {
-            ([], Some(_)) => {
-                "\nNo problem with servers, members or certificates, and no critical check.\n"
-                    .to_owned()
+        let checks = match self.catalog {
+            Some(catalog) if catalog.filtered_by_acls => {
+                "No check that this token may read is critical."
             }
-            ([], None) => {
-                "\nNo problem with servers, members or certificates. Checks were not counted.\n"
-                    .to_owned()
-            }
-            (problems, _) => diagnosis::print(problems),
+            Some(_) => "No check is critical.",
+            None => "Checks were not counted.",
+        };
+        text.push_str(&match &self.problems[..] {
+            [] => format!("\nNo problem with servers, members or certificates. {checks}\n"),
+            problems => diagnosis::print(problems),
         });
         text
     }

@@ -579,7 +579,7 @@ impl Server {
     /// Checks the caller's permissions for a request other than a read or a proposal.
     pub(super) fn check_request(&self, caller: &Caller, request: &Request) -> Result<(), Error> {
         // Clients find the leader with it, also those whose token cannot be resolved at the moment.
-        if matches!(request, Request::Peers) {
+        if matches!(request, Request::Peers | Request::Status { catalog: false }) {
             return Ok(());
         }
         let store = self.shared.load();
@@ -588,7 +588,7 @@ impl Server {
         };
         let need = |resource, name: &str, access| Ok(holder.need(resource, name, access)?);
         match request {
-            Request::RaftConfiguration(_) | Request::Health | Request::Status => {
+            Request::RaftConfiguration(_) | Request::Health | Request::Status { .. } => {
                 need(Resource::Operator, "", Access::Read)
             }
             Request::RemovePeer(_)

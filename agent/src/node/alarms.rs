@@ -162,7 +162,7 @@ impl Node {
                 "{who} has a Raft history that diverges from that of {}, which {leader}: {fork}. They exchange no entries, and each may have writes that the other lacks.",
                 self.config().node_name
             ),
-            remedy: "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
+            remedy: "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside -node=NAME` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
         }
     }
 

@@ -43,10 +43,11 @@ pub struct Obstacle {
 pub enum ObstacleKind {
     /// The other servers may well have a leader, so this one must not be recovered.
     Local,
-    /// This server lacks committed entries. Without a server that has them, even a quorum elects nobody.
-    Behind,
-    /// Voters are not alive.
-    MissingVoters,
+    /// Voters are not alive, and a majority of the others may not be enough: this server lacks committed entries, or a
+    /// change of the configuration needs a majority of the old and of the new voters.
+    Stuck,
+    /// A majority of the voters can elect a leader.
+    Other,
 }
 
 /// What a server without a leader waits for; `None` if every voter runs, and an election should succeed.
@@ -81,8 +82,9 @@ fn obstacle(
         .then(|| format!("Voters that are not alive: {}.", missing.join(", ")));
     let kind = match ineligible {
         Some(Ineligible::Superseded(_)) => ObstacleKind::Local,
-        Some(Ineligible::Behind(_)) => ObstacleKind::Behind,
-        None => ObstacleKind::MissingVoters,
+        Some(Ineligible::Behind(_)) if missing.is_some() => ObstacleKind::Stuck,
+        None if status.joint => ObstacleKind::Stuck,
+        Some(Ineligible::Behind(_)) | None => ObstacleKind::Other,
     };
     let (cause, remedy) = match ineligible {
         Some(Ineligible::Superseded(by)) => (
@@ -90,7 +92,7 @@ fn obstacle(
                 "This server does not start an election, because {} was recovered without it.",
                 describe(&by)
             )),
-            "Join it to the recovered cluster; if that refuses it, run `agent operator raft set-aside` on it. If it was meant to take part in the recovery, give it the same `raft/peers.json`.",
+            "Join it to the recovered cluster; if that refuses it, run `agent operator raft set-aside -node=NAME` on it. If it was meant to take part in the recovery, give it the same `raft/peers.json`.",
         ),
         Some(why @ Ineligible::Behind(_)) => (
             Some(format!(

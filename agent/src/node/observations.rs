@@ -27,6 +27,8 @@ pub struct ClusterObservations {
     pub node: String,
     /// `NAMESPACE/NAME` of the ConsulCluster that this agent is a pod of.
     pub owner: Option<String>,
+    /// The primary datacenter, if this agent is in another one.
+    pub primary: Option<String>,
     /// Without a leader, what each server that answers says about itself.
     pub statuses: Vec<ServerStatus>,
     /// The health of the catalog, from any server.
@@ -85,7 +87,7 @@ impl Node {
                 _ => None,
             },
             health: health?,
-            catalog: status.map(|status| status.catalog),
+            catalog: status.and_then(|status| status.catalog),
             configuration,
             members,
             history: match history {
@@ -103,6 +105,10 @@ impl Node {
                 observations.statuses = node.server_statuses(&observations.members).await;
             }
             observations.node.clone_from(&node.config().node_name);
+            let config = node.config();
+            observations.primary = config
+                .is_secondary()
+                .then(|| config.primary_datacenter.clone());
             observations.owner = crate::pod::of_process();
             observations.alarms = node.alarms_with_causes();
             observations.obstacle = node.leadership_obstacle();

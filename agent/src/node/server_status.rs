@@ -17,15 +17,31 @@ use agent_types::diagnosis::CatalogHealth;
 
 impl Node {
     /// Answers [`Request::Status`] for this handle's datacenter.
-    pub(super) async fn answer_status(&self) -> Result<Answer, Error> {
+    pub(super) async fn answer_status(&self, catalog: bool) -> Result<Answer, Error> {
         match (&self.remote_datacenter, &self.inner.server) {
             (Some(datacenter), _) => {
                 let deadline = Instant::now() + ASK_TIMEOUT;
-                let asked = self.ask_datacenter(datacenter, || Request::Status, deadline);
+                let asked =
+                    self.ask_datacenter(datacenter, || Request::Status { catalog }, deadline);
                 asked.await
             }
-            (None, Some(server)) => Ok(Answer::Status(Box::new(self.own_status(server).await?))),
-            (None, None) => self.ask_servers(&Request::Status).await,
+            (None, Some(server)) => {
+                let (raft, has_leader) = (
+                    server.consensus.status(),
+                    server.consensus.has_active_leader(),
+                );
+                Ok(Answer::Status(Box::new(ServerStatus {
+                    id: self.inner.node_id,
+                    has_leader,
+                    last_term: raft.log_term,
+                    last_index: raft.last_index,
+                    catalog: match catalog {
+                        true => Some(self.catalog_health(server).await?),
+                        false => None,
+                    },
+                })))
+            }
+            (None, None) => self.ask_servers(&Request::Status { catalog }).await,
         }
     }
 
@@ -35,7 +51,7 @@ impl Node {
         if !(is_own || all_servers_support(members, crate::RELEASE_TAG)) {
             return None;
         }
-        let answer = timeout_at(Instant::now() + ASK_TIMEOUT, self.answer_status()).await;
+        let answer = timeout_at(Instant::now() + ASK_TIMEOUT, self.answer_status(true)).await;
         status_of(answer.ok()?)
     }
 
@@ -48,11 +64,15 @@ impl Node {
         });
         let asked = servers.map(async |member| {
             let answer = match member.id == self.inner.node_id {
-                true if self.is_server() => self.answer_status().await,
+                true if self.is_server() => self.answer_status(false).await,
                 _ => {
-                    self.ask(server_addr(member)?, &Request::Status, deadline)
-                        .await
-                        .0
+                    self.ask(
+                        server_addr(member)?,
+                        &Request::Status { catalog: false },
+                        deadline,
+                    )
+                    .await
+                    .0
                 }
             };
             status_of(answer).filter(|status| status.id == member.id)
@@ -61,13 +81,11 @@ impl Node {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    async fn own_status(&self, server: &Server) -> Result<ServerStatus, Error> {
-        server.check_request(&self.caller, &Request::Status)?;
+    async fn catalog_health(&self, server: &Server) -> Result<CatalogHealth, Error> {
+        server.check_request(&self.caller, &Request::Status { catalog: true })?;
         let store = server.shared.load();
         let holder = server.holder(&store, &self.caller)?;
         let limited = holder.filter(|holder| !holder.sees_catalog());
-        let raft = server.consensus.status();
-        let has_leader = server.consensus.has_active_leader();
         if store.is_large(&Query::NodeInfos { node: None }) {
             agent_env::move_to_pool().await;
         }
@@ -79,17 +97,11 @@ impl Node {
             .health_counts(&|name| sees(Resource::Service, name), &|name| {
                 sees(Resource::Node, name)
             });
-        Ok(ServerStatus {
-            id: self.inner.node_id,
-            has_leader,
-            last_term: raft.log_term,
-            last_index: raft.last_index,
-            catalog: CatalogHealth {
-                services,
-                nodes,
-                stale: !has_leader,
-                filtered_by_acls: limited.is_some(),
-            },
+        Ok(CatalogHealth {
+            services,
+            nodes,
+            stale: !server.consensus.has_active_leader(),
+            filtered_by_acls: limited.is_some(),
         })
     }
 }

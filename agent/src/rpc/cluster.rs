@@ -87,8 +87,8 @@ pub struct ServerStatus {
     pub last_term: u64,
     /// Index of its last log entry; 0 if it has no Raft data.
     pub last_index: u64,
-    /// The health of the catalog in its state.
-    pub catalog: CatalogHealth,
+    /// The health of the catalog in its state, if that was asked for.
+    pub catalog: Option<CatalogHealth>,
 }
 
 /// A datacenter and the network coordinates of its servers.

@@ -38,12 +38,6 @@ pub(super) struct Access {
 }
 
 impl Findings {
-    /// Whether there is a critical problem.
-    pub(super) fn is_critical(&self) -> bool {
-        let mut problems = self.problems.iter();
-        problems.any(|problem| problem.severity == Severity::Critical)
-    }
-
     /// Renders quorum, health and problems.
     pub(super) fn render(mut self, status: &ConsulClusterStatus, access: &Access) -> String {
         let mut lines = Vec::new();

@@ -18,7 +18,7 @@ use clap::Subcommand;
 pub(super) enum Command {
     /// Start a cluster and reconcile it with its manifest until interrupted
     Up(up::Args),
-    /// Show the state of a cluster and its problems; as a table, exits with 2 unless it is ready
+    /// Show the state of a cluster and its problems; as a table, exits with 2 if it is stalled
     Status(status::Args),
     /// Save a snapshot of a running cluster to a file
     Snapshot(snapshot::Args),

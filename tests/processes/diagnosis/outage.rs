@@ -107,6 +107,40 @@ fn a_quorum_that_returns_makes_the_recovery_void() {
 }
 
 #[test]
+fn a_server_without_data_cannot_resolve_tokens_and_does_not_prevent_a_recovery() {
+    let mut cluster = Cluster::new();
+    let acl = r#"-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" } }"#;
+    for name in SERVERS {
+        cluster[name].set_common_flags(&[acl]);
+    }
+    let a = cluster.address("A");
+    for name in SERVERS {
+        cluster[name].start(&[
+            "-server",
+            "-bootstrap-expect=3",
+            "-retry-join",
+            &a,
+            "-retry-interval=1s",
+        ]);
+    }
+    for name in SERVERS {
+        wait_for_kinds(&cluster, name, &[]);
+    }
+    for name in ["B", "C"] {
+        cluster[name].kill();
+    }
+    std::fs::remove_dir_all(cluster["B"].data.join("raft")).unwrap();
+    cluster["B"].start(&["-server", "-retry-join", &a]);
+    wait_for_problem(&cluster, "A", "quorum-lost", "without their Raft data");
+    wait_for_problem(&cluster, "A", "quorum-lost", "recover on A")
+        .run(&cluster, 3)
+        .success();
+    cluster["A"].kill();
+    cluster["A"].start(&["-server"]);
+    cluster.wait_for_voters(&["A", "B"]);
+}
+
+#[test]
 fn agents_without_a_cluster_say_what_they_wait_for() {
     let mut cluster = Cluster::new();
     cluster["D"].start(&[]);

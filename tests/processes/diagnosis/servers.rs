@@ -15,9 +15,10 @@ fn failed_agents_are_removed_and_the_number_of_voters_is_corrected() {
     for name in ["C", "F"] {
         cluster[name].kill();
     }
-    wait_for_problem(&cluster, "A", "server-down", "Server C")
-        .run(&cluster, 2)
-        .success();
+    let remedy = wait_for_problem(&cluster, "A", "server-down", "Server C");
+    let refusal = super::shell(&cluster, "B", "agent operator raft set-aside -node=B").failure();
+    assert!(refusal.contains("would lose its quorum"), "{refusal}");
+    remedy.run(&cluster, 2).success();
     wait_for_problem(&cluster, "A", "failed-members", "web")
         .run(&cluster, 2)
         .success();

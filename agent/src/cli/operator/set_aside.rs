@@ -35,7 +35,7 @@ struct Flags {
     /// Data directory of the server. Without -node, the server must be stopped [default: the one that the agent reports]
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Proceed although the cluster has no leader, and may need this data for a recovery
+    /// Proceed although the cluster has no leader, or would lose its quorum
     #[arg(long)]
     force: Option<bool>,
 }
@@ -83,10 +83,11 @@ async fn stop(client: &Client, wanted: &str, flags: &Flags) -> Result<PathBuf, F
         let text = format!("This agent is {node}, not {wanted}: run the command on {wanted}");
         return Err(Failure::Message(text));
     }
-    if !flags::on(flags.force) && may_be_needed(&status::fetch(client, None).await?.0) {
-        return Err(Failure::Message(format!(
-            "The cluster of {node} has no leader, and may need this data for a recovery. Run 'agent status', or add -force."
-        )));
+    if !flags::on(flags.force)
+        && let Some(danger) = danger(&status::fetch(client, None).await?.0)
+    {
+        let text = format!("The cluster of {node} {danger}. Run 'agent status', or add -force.");
+        return Err(Failure::Message(text));
     }
     // Before the server stops for nothing.
     rustix::fs::access(&path, rustix::fs::Access::WRITE_OK).map_err(|error| {
@@ -102,11 +103,19 @@ async fn stop(client: &Client, wanted: &str, flags: &Flags) -> Result<PathBuf, F
     Ok(path)
 }
 
-/// Whether the server waits for its cluster, and has not been refused by it.
-fn may_be_needed(diagnosis: &Diagnosis) -> bool {
-    let mut problems = diagnosis.problems.iter();
-    let is_refused = problems.any(|problem| problem.kind == Kind::DivergedHistory);
-    diagnosis.leader.is_empty() && diagnosis.voters > 0 && !is_refused
+/// Why the cluster needs the server, if it does.
+fn danger(diagnosis: &Diagnosis) -> Option<&'static str> {
+    if !diagnosis.leader.is_empty() {
+        let text = "would lose its quorum, because another server is unhealthy";
+        return diagnosis.is_essential().then_some(text);
+    }
+    // The diagnosis names this server only if the other history has a leader.
+    let problems = diagnosis.problems.iter();
+    let diverged = problems.filter(|problem| problem.kind == Kind::DivergedHistory);
+    let mut steps = diverged.flat_map(|problem| &problem.steps);
+    let is_refused = steps.any(|step| step.node == diagnosis.node);
+    let text = "has no leader, and may need this data for a recovery";
+    (diagnosis.voters > 0 && !is_refused).then_some(text)
 }
 
 async fn lock(directory: &Path, deadline: Instant) -> Result<File, Failure> {

@@ -79,7 +79,7 @@ impl Operation {
             Request::TransferLeader(_) => exempt("Operator.TransferLeader"),
             Request::VerifyState => exempt("Operator.RaftVerify"),
             Request::StateCheck { .. } => exempt("Internal.StateCheck"),
-            Request::Status => exempt("Internal.ServerStatus"),
+            Request::Status { .. } => exempt("Internal.ServerStatus"),
             Request::Health => exempt("Operator.ServerHealth"),
             Request::RenewSession(_) => write("Session.Renew"),
             Request::Save { .. } | Request::SnapshotPiece { .. } => Self::SNAPSHOT,

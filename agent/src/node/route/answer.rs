@@ -103,7 +103,7 @@ impl Node {
                 .datacenters()
                 .map(|found| Response(found.map(Answer::Datacenters)))
                 .boxed(),
-            Request::Status => self.answer_status().map(Response).boxed(),
+            Request::Status { catalog } => self.answer_status(catalog).map(Response).boxed(),
             Request::Fire(_) => at_once(Err(Error::Refused(
                 "agents fire events themselves within a datacenter".to_owned(),
             ))),

@@ -188,7 +188,7 @@ impl Node {
             Request::Keyring { op, own_only } => {
                 node.keyring(op, own_only).await.map(Answer::Keyring)
             }
-            Request::Status => node.answer_status().await,
+            Request::Status { catalog } => node.answer_status(catalog).await,
             Request::Fire(event) => node.fire(event).await.map(|()| Answer::Done),
             Request::Save { stale } => match node.save(stale).await {
                 Ok(saved) => self.hold_snapshot(saved),
@@ -239,7 +239,7 @@ pub(super) fn is_repeatable(request: &Request) -> bool {
         | Request::TokenRules(_)
         | Request::ReplicationStatus
         | Request::VerifyState
-        | Request::Status
+        | Request::Status { .. }
         | Request::Datacenters => true,
         Request::InDatacenter { request, .. } | Request::WithToken { request, .. } => {
             is_repeatable(request)

@@ -12,7 +12,7 @@ use serde_yaml::with::singleton_map_recursive;
 
 use super::up::own_command;
 use super::{ClusterSelector, locate};
-use crate::cli::NotReady;
+use crate::cli::Stalled;
 use crate::cli::findings::{Access, Findings};
 use crate::crd::{ConsulCluster, ConsulClusterStatus, MemberRole, MemberStatus, Phase, condition};
 use crate::driver::Driver;
@@ -84,13 +84,11 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         Output::Table | Output::Wide => {
             let tables = tables(&cluster, &status, &observed, args.output == Output::Wide);
             let (findings, server) = findings(&local, &status).await.unwrap_or_default();
-            let is_ready = is_idle && !findings.is_critical();
             let access = access(&local, &server, is_abandoned);
             super::super::print(&format!("{tables}\n{}", findings.render(&status, &access)))?;
-            return if is_ready {
-                Ok(())
-            } else {
-                Err(NotReady.into())
+            return match status.phase {
+                Some(Phase::Stalled) => Err(Stalled.into()),
+                _ => Ok(()),
             };
         }
     })

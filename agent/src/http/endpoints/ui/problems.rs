@@ -128,8 +128,12 @@ fn expiring_root(observed: &ClusterObservations, unix_ms: u64) -> Option<Problem
         begins: seconds(root.not_before_ms),
         ends: seconds(root.not_after_ms),
     };
-    let text = "Rotate it, in the primary datacenter:";
-    let steps = vec![Step::agent(text, "connect ca rotate", &[])];
+    let steps = vec![match &observed.primary {
+        None => Step::agent("Rotate it:", "connect ca rotate", &[]),
+        Some(primary) => Step::manual(format!(
+            "Run `agent connect ca rotate` with an agent of the primary datacenter {primary}."
+        )),
+    }];
     let name = "The root certificate of the service mesh";
     expiring(Kind::MeshRootExpiry, name, validity, unix_ms, steps)
 }

@@ -38,7 +38,7 @@ impl Store {
             }
         }
         let counted = catalog.services.iter().filter(|(_, row)| {
-            let first = catalog.first_instance(row);
+            let first = catalog.first_instance(row, sees_node);
             first.is_some_and(|one| one.kind != CONNECT_PROXY && sees_service(&one.service))
         });
         let rows = catalog.nodes.values().map(|row| &row.node.node);
@@ -53,9 +53,19 @@ impl Store {
 }
 
 impl Catalog {
-    fn first_instance(&self, row: &ServiceRow) -> Option<&Service> {
-        let (node, id) = row.instances.get_min()?;
-        Some(self.nodes.get(node)?.services.get(id)?)
+    /// The first instance on a node that counts.
+    fn first_instance(
+        &self,
+        row: &ServiceRow,
+        sees_node: &dyn Fn(&str) -> bool,
+    ) -> Option<&Service> {
+        row.instances.iter().find_map(|(node, id)| {
+            let node = self
+                .nodes
+                .get(node)
+                .filter(|row| sees_node(&row.node.node))?;
+            Some(&**node.services.get(id)?)
+        })
     }
 }
 

@@ -20,6 +20,12 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
             false => Severity::Warning,
         };
         let steps = match cause {
+            // Without a leader on either side, this server may have the only good history.
+            Cause::DataOf(_)
+                if observed.health.is_none() && !observed.statuses.iter().any(|s| s.has_leader) =>
+            {
+                vec![Step::manual(&alarm.remedy)]
+            }
             Cause::DataOf(node) => replace_data(alarm, node),
             // The operator's cluster is meant to exist, however small it is.
             Cause::Join(address, _) if observed.owner.is_some() => vec![Step::manual(format!(
@@ -90,6 +96,6 @@ fn refused_join(address: SocketAddr, outsider: Option<&Outsider>) -> Vec<Step> {
 
 fn give_up(choice: &str) -> Step {
     Step::manual(format!(
-        "{choice} Run `agent leave` on its clients and `agent operator raft set-aside` on its servers. Then start them all again without `bootstrap` and `bootstrap_expect`."
+        "{choice} Run `agent leave` on its clients and `agent operator raft set-aside -node=NAME` on its servers. Then start them all again without `bootstrap` and `bootstrap_expect`."
     ))
 }

@@ -7,6 +7,7 @@ use super::list;
 use crate::leader::autopilot::ServerHealth;
 use crate::leader::peers::server_addr;
 use crate::node::{ClusterObservations, ObstacleKind};
+use agent_gossip::affiliation::CLUSTER;
 use agent_gossip::{Member, Status};
 use agent_types::alarm::AlarmKind;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step, Survivor};
@@ -32,17 +33,21 @@ fn is_quorum_lost(observed: &ClusterObservations, servers: &[ServerHealth]) -> b
     let (up, all) = voters(observed, servers);
     let kind = observed.obstacle.as_ref().map(|found| found.kind);
     observed.health.is_none()
-        && (up < quorum(all) || (kind == Some(ObstacleKind::Behind) && up < all))
+        && (up < quorum(all) || kind == Some(ObstacleKind::Stuck))
         && kind != Some(ObstacleKind::Local)
         && !has_diverged(observed)
         && !observed.statuses.iter().any(|status| status.has_leader)
 }
 
-/// Names of the servers that are alive, and have not said where their logs end.
-fn silent<'a>(observed: &ClusterObservations, servers: &'a [ServerHealth]) -> Vec<&'a str> {
-    let silent = |server: &&ServerHealth| server.healthy && status(observed, server.id).is_none();
-    let servers = servers.iter().filter(silent);
-    servers.map(|server| server.name.as_str()).collect()
+/// Names of the servers with data that are alive, and have not said where their logs end. Gossip also knows those that
+/// were added after this server's Raft configuration was written.
+fn silent(observed: &ClusterObservations) -> Vec<&str> {
+    let silent = observed.members.iter().filter(|member| {
+        member.status == Status::Alive
+            && member.tags.contains_key(CLUSTER)
+            && status(observed, member.id).is_none()
+    });
+    silent.map(|member| member.name.as_str()).collect()
 }
 
 /// The remaining server with the highest last term, then index. By the rules of Raft it has every entry that any of the
@@ -51,18 +56,23 @@ pub(in super::super) fn survivor(
     observed: &ClusterObservations,
     servers: &[ServerHealth],
 ) -> Option<Survivor> {
-    if !is_quorum_lost(observed, servers) || !silent(observed, servers).is_empty() {
+    // The operator has a recovery of its own.
+    if observed.owner.is_some()
+        || !is_quorum_lost(observed, servers)
+        || !silent(observed).is_empty()
+    {
         return None;
     }
-    let best = servers.iter().filter(|server| server.last_index > 0);
-    let best = best.max_by_key(|s| (s.last_term, s.last_index, s.voter, Reverse(&s.name)))?;
+    let statuses = observed.statuses.iter().filter(|own| own.last_index > 0);
+    let candidates = statuses.filter_map(|own| Some((own, member(observed, own.id)?)));
+    let (own, best) = candidates
+        .max_by_key(|(own, member)| (own.last_term, own.last_index, Reverse(&member.name)))?;
     Some(Survivor {
         name: best.name.clone(),
         id: best.id,
-        // Its address may have changed since the configuration was written.
-        address: member(observed, best.id).and_then(server_addr)?,
-        last_term: best.last_term,
-        last_index: best.last_index,
+        address: server_addr(best)?,
+        last_term: own.last_term,
+        last_index: own.last_index,
     })
 }
 
@@ -73,6 +83,18 @@ pub(super) fn problem(observed: &ClusterObservations, servers: &[ServerHealth]) 
         return no_servers(observed);
     }
     let (node, obstacle) = (&observed.node, observed.obstacle.as_ref());
+    let own = servers.iter().find(|server| server.name == *node);
+    if own
+        .and_then(|own| status(observed, own.id))
+        .is_some_and(|own| own.has_leader)
+    {
+        let what =
+            format!("{node} has a leader, which did not report the health of the servers in time.");
+        let steps = vec![Step::manual(
+            "Try again. If this lasts, check the CPU load and the network of the leader.",
+        )];
+        return Problem::new(Kind::NoLeader, Severity::Warning, what, steps);
+    }
     if has_diverged(observed) {
         let what = format!(
             "No cluster leader on {node}, whose history differs from that of other servers."
@@ -83,15 +105,14 @@ pub(super) fn problem(observed: &ClusterObservations, servers: &[ServerHealth]) 
     if is_quorum_lost(observed, servers) {
         let needed = quorum(all);
         let mut what = format!("No cluster leader: {up} of {all} voters alive, {needed} needed.");
-        let behind = obstacle.filter(|found| found.kind == ObstacleKind::Behind);
-        what.extend(behind.map(|found| format!(" {}", found.what)));
+        let stuck = obstacle.filter(|found| found.kind == ObstacleKind::Stuck);
+        what.extend(stuck.map(|found| format!(" {}", found.what)));
         let mut steps = bring_back(observed, servers);
         steps.extend(recovery(observed, servers));
         return Problem::new(Kind::QuorumLost, Severity::Critical, what, steps);
     }
-    let has_leader = |server: &&ServerHealth| {
-        server.name != *node && status(observed, server.id).is_some_and(|own| own.has_leader)
-    };
+    let has_leader =
+        |server: &&ServerHealth| status(observed, server.id).is_some_and(|own| own.has_leader);
     let (what, remedy) = match (obstacle, servers.iter().find(has_leader)) {
         (Some(found), _) if found.kind == ObstacleKind::Local => (
             format!("No cluster leader on {node}. {}", found.what),
@@ -165,7 +186,7 @@ fn recovery(observed: &ClusterObservations, servers: &[ServerHealth]) -> Vec<Ste
         name, last_index, ..
     }) = survivor(observed, servers)
     else {
-        let silent = list(&silent(observed, servers));
+        let silent = list(&silent(observed));
         return vec![Step::manual(match silent.as_str() {
             "" => format!("{CONDITION}: form a new cluster, and restore a snapshot."),
             _ if observed.node.is_empty() => {
@@ -195,7 +216,7 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
         .partition(|member| member.status == Status::Alive);
     let names = |members: &[&Member]| list(&members.iter().map(|m| &m.name).collect::<Vec<_>>());
     let expected = alive.iter().find_map(|member| member.tags.get("expect"));
-    let has_cluster = |member: &&Member| member.tags.contains_key("cluster");
+    let has_cluster = |member: &&Member| member.tags.contains_key(CLUSTER);
     let join = "run `agent join` with the address of one of its members, or set `retry_join`";
     let (what, remedy) = if alive.iter().any(has_cluster) {
         (

@@ -202,15 +202,38 @@ fn a_quorum_that_lacks_committed_entries_can_be_recovered() {
     let mut cluster = Cluster::with_survivors([(2, 900); 3]);
     cluster.servers.truncate(5);
     assert_eq!(cluster.survivor(), None);
-    let (what, remedy, kind) = ("It is behind.".to_owned(), "", ObstacleKind::Behind);
+    let (what, remedy, kind) = ("It is behind.".to_owned(), "", ObstacleKind::Stuck);
     cluster.observed.obstacle = Some(Obstacle { what, remedy, kind });
     assert_eq!(cluster.survivor().as_deref(), Some("s1"));
     assert!(cluster.problems()[0].what.ends_with("It is behind."));
 }
 
 #[test]
+fn a_server_that_this_one_does_not_know_as_a_peer_is_compared_too() {
+    let mut cluster = Cluster::with_survivors([(2, 900), (2, 900), (3, 950)]);
+    cluster.servers.remove(2);
+    assert_eq!(cluster.survivor().as_deref(), Some("s3"));
+    cluster.observed.statuses.pop();
+    assert_eq!(cluster.survivor(), None);
+}
+
+#[test]
+fn a_server_gives_up_its_history_only_for_one_with_a_leader() {
+    let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+    let (alarm, _) = alarm_of(AlarmKind::DivergedHistory);
+    cluster
+        .observed
+        .alarms
+        .push((alarm, Cause::DataOf("s1".to_owned())));
+    assert_eq!(cluster.problems()[0].remedy, "Do this.");
+    cluster.observed.statuses[1].has_leader = true;
+    assert!(cluster.problems()[0].remedy.contains("set-aside -node=s1"));
+}
+
+#[test]
 fn no_recovery_is_offered_that_could_lose_more_or_make_a_second_cluster() {
-    let changes: [fn(&mut Cluster); 5] = [
+    let changes: [fn(&mut Cluster); 6] = [
+        |c| c.observed.owner = Some("ns/demo".to_owned()),
         // A server is alive, and its log is unknown.
         |c| c.observed.statuses.truncate(2),
         |c| c.observed.statuses[2].has_leader = true,
