@@ -9,7 +9,7 @@ use agent_state::entries::{self, ConfigEntry, intentions};
 use agent_state::{
     AclCommand, Answer, CatalogVerb, Check, Command, ConfigEntryCommand, Deregister, KvCommand,
     KvOp, KvRead, Node, PreparedQuery, PreparedQueryCommand, Query, Register, Service, Store,
-    TxnError, TxnOp, VirtualIpCommand,
+    TxnError, TxnOp, TxnResult, VirtualIpCommand,
 };
 use uuid::Uuid;
 
@@ -80,9 +80,8 @@ impl ResolvedToken {
         if !stays {
             self.check_node(store, &register.node)?;
         }
-        let known = services_of(store, node);
         for service in &register.services {
-            self.check_service(&known, service)?;
+            self.check_service(store, node, service)?;
         }
         for check in &register.checks {
             // The service may be part of the same registration.
@@ -92,7 +91,7 @@ impl ResolvedToken {
                 .find(|new| new.id == check.service_id);
             match new {
                 Some(service) => self.need(Resource::Service, &service.service, Write)?,
-                None => self.check_check(&known, node, check)?,
+                None => self.check_check(store, node, check)?,
             }
         }
         self.check_replaced_checks(store, node, &register.checks)
@@ -124,19 +123,19 @@ impl ResolvedToken {
     }
 
     /// Needs `service:write`, also for an existing service with another name that has the same id.
-    fn check_service(&self, known: &[Arc<Service>], service: &Service) -> Result<(), Denied> {
+    fn check_service(&self, store: &Store, node: &str, service: &Service) -> Result<(), Denied> {
         self.check_service_names(service)?;
-        match known.iter().find(|known| known.id == service.id) {
+        match service_row(store, node, &service.id) {
             Some(known) => self.need(Resource::Service, &known.service, Write),
             None => Ok(()),
         }
     }
 
-    fn check_check(&self, known: &[Arc<Service>], node: &str, check: &Check) -> Result<(), Denied> {
+    fn check_check(&self, store: &Store, node: &str, check: &Check) -> Result<(), Denied> {
         if check.service_id.is_empty() {
             return self.need(Resource::Node, node, Write);
         }
-        match known.iter().find(|known| known.id == check.service_id) {
+        match service_row(store, node, &check.service_id) {
             Some(service) => self.need(Resource::Service, &service.service, Write),
             // The state machine refuses a check of a missing service.
             None => Ok(()),
@@ -150,15 +149,9 @@ impl ResolvedToken {
         node: &str,
         checks: &[Check],
     ) -> Result<(), Denied> {
-        if checks.is_empty() {
-            return Ok(());
-        }
-        let known = checks_of(store, node);
         checks.iter().try_for_each(|check| {
-            let is_replaced = |old: &Arc<Check>| {
-                old.check_id == check.check_id && old.service_id != check.service_id
-            };
-            if !known.iter().any(is_replaced) {
+            let old = check_row(store, node, &check.check_id);
+            if old.is_none_or(|old| old.service_id == check.service_id) {
                 return Ok(());
             }
             let (node, id) = (node.to_owned(), check.check_id.clone());
@@ -179,14 +172,10 @@ impl ResolvedToken {
             Deregister::Node { .. } => None,
             Deregister::Service { id, .. } => Some(id.clone()),
             Deregister::Check { id, .. } => {
-                let checks = checks_of(store, node);
-                let check = checks.iter().find(|check| check.check_id == *id);
-                check.map(|check| check.service_id.clone())
+                check_row(store, node, id).map(|check| check.service_id.clone())
             }
         };
-        let known = services_of(store, node);
-        let service = service.and_then(|id| known.into_iter().find(|known| known.id == id));
-        match service {
+        match service.and_then(|id| service_row(store, node, &id)) {
             Some(service) => self.need(Resource::Service, &service.service, Write),
             None => Err(self.lacks(Resource::Node, node, Write)),
         }
@@ -277,20 +266,17 @@ impl ResolvedToken {
                 verb,
                 node,
                 service,
-            } if writes(*verb) => {
-                let known = services_of(store, node);
-                match verb {
-                    CatalogVerb::Set | CatalogVerb::Cas(_) => self.check_service(&known, service),
-                    _ => {
-                        let id = service.id.clone();
-                        let node = node.clone();
-                        self.check_deregister(store, &Deregister::Service { node, id })
-                    }
+            } if writes(*verb) => match verb {
+                CatalogVerb::Set | CatalogVerb::Cas(_) => self.check_service(store, node, service),
+                _ => {
+                    let id = service.id.clone();
+                    let node = node.clone();
+                    self.check_deregister(store, &Deregister::Service { node, id })
                 }
-            }
+            },
             TxnOp::Check { verb, check } if writes(*verb) => match verb {
                 CatalogVerb::Set | CatalogVerb::Cas(_) => {
-                    self.check_check(&services_of(store, &check.node), &check.node, check)?;
+                    self.check_check(store, &check.node, check)?;
                     self.check_replaced_checks(store, &check.node, slice::from_ref(&**check))
                 }
                 _ => {
@@ -337,19 +323,44 @@ fn node_row(store: &Store, node: &str) -> Option<Arc<Node>> {
     }
 }
 
-fn services_of(store: &Store, node: &str) -> Vec<Arc<Service>> {
-    let node = node.to_owned();
-    match store.query(&Query::NodeServices { node }) {
-        Answer::NodeServices(Some(found)) => found.services,
-        _ => Vec::new(),
+/// Reads one row of the catalog by its key. A node can have tens of thousands, and a transaction asks for each
+/// operation.
+fn get(store: &Store, op: TxnOp) -> Option<TxnResult> {
+    match store.query(&Query::Txn(vec![op])) {
+        Answer::Txn(Ok(mut results)) => results.pop(),
+        _ => None,
     }
 }
 
-fn checks_of(store: &Store, node: &str) -> Vec<Arc<Check>> {
-    let node = node.to_owned();
-    match store.query(&Query::NodeChecks { node }) {
-        Answer::Checks(found) => found,
-        _ => Vec::new(),
+fn service_row(store: &Store, node: &str, id: &str) -> Option<Arc<Service>> {
+    let service = Box::new(Service {
+        id: id.to_owned(),
+        ..Service::default()
+    });
+    let (verb, node) = (CatalogVerb::Get, node.to_owned());
+    match get(
+        store,
+        TxnOp::Service {
+            verb,
+            node,
+            service,
+        },
+    )? {
+        TxnResult::Service(service) => Some(service),
+        _ => None,
+    }
+}
+
+fn check_row(store: &Store, node: &str, id: &str) -> Option<Arc<Check>> {
+    let check = Box::new(Check {
+        node: node.to_owned(),
+        check_id: id.to_owned(),
+        ..Check::default()
+    });
+    let verb = CatalogVerb::Get;
+    match get(store, TxnOp::Check { verb, check })? {
+        TxnResult::Check(check) => Some(check),
+        _ => None,
     }
 }
 
