@@ -660,6 +660,232 @@ spec:
                     - message: caSecret and tlsServerName need an address that begins with https://
                       rule: self.address.startsWith('https:') || !(has(self.caSecret) || has(self.tlsServerName))
                 type: object
+              catalogSync:
+                description: |-
+                  Sync between the Services of Kubernetes and the catalog. The operator carries it out through a
+                  ConsulCatalogSync with the name of this cluster. Default: none. A change restarts nothing.
+                nullable: true
+                properties:
+                  adoptExisting:
+                    description: |-
+                      Take over the node and the Services that the catalog sync of consul-k8s has left. Stop that
+                      one first. Default: false.
+                    type: boolean
+                  deletionPolicy:
+                    default: Delete
+                    description: 'What happens to instances and Services when the whole sync is removed. Default: `Delete`.'
+                    enum:
+                    - Delete
+                    - Retain
+                    type: string
+                  toConsul:
+                    description: 'Register Services of Kubernetes in the catalog. Default: off.'
+                    nullable: true
+                    properties:
+                      clusterIPServices:
+                        default: true
+                        description: 'Register Services of type ClusterIP, with the addresses of their pods. Default: true.'
+                        type: boolean
+                      excludeNamespaces:
+                        default:
+                        - kube-system
+                        - kube-public
+                        description: 'Namespaces that `*` leaves out. At most 256. Default: `kube-system` and `kube-public`.'
+                        items:
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        maxItems: 256
+                        type: array
+                        x-kubernetes-validations:
+                        - message: 'excludeNamespaces must be exact names of namespaces: patterns are not supported'
+                          rule: self.all(n, n.matches('^[a-z0-9-]+$'))
+                      failAfterSeconds:
+                        description: |-
+                          Let all instances turn critical when the sync has not worked for this long: 20 to 86400
+                          seconds. Choose more than a restart of the operator takes, for example 120. Default: they
+                          keep their last status.
+                        format: int32
+                        maximum: 86400.0
+                        minimum: 20.0
+                        nullable: true
+                        type: integer
+                      ingress:
+                        default: Disabled
+                        description: |-
+                          Register an Ingress instead of the pods of the Service that it names for the path `/`.
+                          Default: `Disabled`.
+                        enum:
+                        - Disabled
+                        - Host
+                        - LoadBalancer
+                        type: string
+                      loadBalancerEndpoints:
+                        description: 'Register the pods of a LoadBalancer Service instead of its load balancer. Default: false.'
+                        type: boolean
+                      namespaceSuffix:
+                        default: true
+                        description: 'Append `-NAMESPACE` to each name in the catalog. Default: true.'
+                        type: boolean
+                      namespaces:
+                        description: |-
+                          Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the
+                          namespace of this resource. Others need a namespace that the operator trusts.
+                        items:
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        maxItems: 256
+                        type: array
+                        x-kubernetes-validations:
+                        - message: 'namespaces must be exact names of namespaces, or "*": patterns are not supported'
+                          rule: self.all(n, n.matches('^([*]|[a-z0-9-]+)$'))
+                      nodeName:
+                        default: k8s-sync
+                        description: |-
+                          Node in the catalog that has the instances. Each sync into a catalog needs its own. Default:
+                          `k8s-sync`. A change removes all instances before it registers them again.
+                        maxLength: 63
+                        type: string
+                        x-kubernetes-validations:
+                        - message: nodeName must have 1 to 63 letters, digits or '-', because it is part of DNS names
+                          rule: self.matches('^[a-zA-Z0-9-]+$')
+                      nodePortAddress:
+                        default: ExternalFirst
+                        description: 'Address of a Kubernetes node that instances of NodePort Services get. Default: `ExternalFirst`.'
+                        enum:
+                        - ExternalFirst
+                        - ExternalOnly
+                        - InternalOnly
+                        type: string
+                      prefix:
+                        description: 'Text before each name in the catalog, at most 63 characters. Default: none.'
+                        maxLength: 63
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: prefix may only have letters, digits, '-' and '_', because it is part of DNS names
+                          rule: self.matches('^[a-zA-Z0-9_-]*$')
+                      selector:
+                        description: 'Labels that a Service must have. Default: any.'
+                        nullable: true
+                        properties:
+                          matchExpressions:
+                            description: Requirements for labels. At most 32.
+                            items:
+                              description: A requirement for one label.
+                              properties:
+                                key:
+                                  description: Key of the label.
+                                  maxLength: 317
+                                  minLength: 1
+                                  type: string
+                                operator:
+                                  description: How the label relates to `values`.
+                                  enum:
+                                  - In
+                                  - NotIn
+                                  - Exists
+                                  - DoesNotExist
+                                  type: string
+                                values:
+                                  description: Values for `In` and `NotIn`. At most 64.
+                                  items:
+                                    maxLength: 63
+                                    type: string
+                                  maxItems: 64
+                                  type: array
+                              required:
+                              - key
+                              - operator
+                              type: object
+                              x-kubernetes-validations:
+                              - message: set values for the operators In and NotIn, and leave them out for Exists and DoesNotExist
+                                rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                            maxItems: 32
+                            type: array
+                          matchLabels:
+                            additionalProperties:
+                              type: string
+                            description: Labels with their values.
+                            type: object
+                        type: object
+                      syncByDefault:
+                        default: true
+                        description: 'Register Services without the annotation `consul.hashicorp.com/service-sync`. Default: true.'
+                        type: boolean
+                      tag:
+                        default: k8s
+                        description: 'First tag of each instance. `toKubernetes` leaves out services with this tag. Default: `k8s`.'
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'namespaces has either names or "*" alone: to leave some out, use excludeNamespaces'
+                      rule: '!has(self.namespaces) || size(self.namespaces) < 2 || !(''*'' in self.namespaces)'
+                  toKubernetes:
+                    description: 'Create a Service for each service of the catalog. Default: off.'
+                    nullable: true
+                    properties:
+                      namespace:
+                        description: |-
+                          Namespace that gets the Services. Default: that of this resource. Another one needs a
+                          namespace that the operator trusts.
+                        maxLength: 63
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: namespace must be the name of one namespace
+                          rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                      port:
+                        description: |-
+                          Port of all ClusterIP Services, for instances whose ports differ or change. Default: the port
+                          of the instances.
+                        format: int32
+                        maximum: 65535.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      prefix:
+                        description: 'Text before the name of each Service, at most 40 characters. Default: none.'
+                        maxLength: 40
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: prefix must start with a lower-case letter and have only those, digits and '-', because it begins the names of Services
+                          rule: self.matches('^([a-z][-a-z0-9]*)?$')
+                      serviceType:
+                        default: ExternalName
+                        description: |-
+                          Type of the Services. Default: `ExternalName`. `ClusterIP` needs a namespace that the operator
+                          trusts.
+                        enum:
+                        - ExternalName
+                        - ClusterIP
+                        type: string
+                      services:
+                        description: 'Only the services with these names. At most 1024. Default: all.'
+                        items:
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        maxItems: 1024
+                        type: array
+                      tag:
+                        description: 'Only services of which an instance has this tag. Default: all.'
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'port needs serviceType: ClusterIP, because an ExternalName Service has no ports'
+                      rule: '!has(self.port) || self.serviceType == ''ClusterIP'''
+                type: object
+                x-kubernetes-validations:
+                - message: set toConsul, toKubernetes or both; {} turns a direction on with its defaults
+                  rule: has(self.toConsul) || has(self.toKubernetes)
               clientDaemonSet:
                 description: |-
                   Run a client agent on every Kubernetes node, as a DaemonSet. Default: false. It starts after
@@ -2084,6 +2310,20 @@ spec:
                     type: string
                 required:
                 - name
+                type: object
+              catalogSync:
+                description: State of `spec.catalogSync`. The ConsulCatalogSync with the name of this cluster has more.
+                nullable: true
+                properties:
+                  message:
+                    description: The same as a sentence, with the remedy.
+                    type: string
+                  reason:
+                    description: '`Synced`, or why not.'
+                    type: string
+                required:
+                - message
+                - reason
                 type: object
               clients:
                 default: 0

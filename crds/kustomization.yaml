@@ -9,3 +9,4 @@ resources:
   - consulaclpolicies.consulcluster.dev.yaml
   - consulaclroles.consulcluster.dev.yaml
   - consulacltokens.consulcluster.dev.yaml
+  - consulcatalogsyncs.consulcluster.dev.yaml

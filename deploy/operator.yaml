@@ -56,6 +56,13 @@ rules:
       - consulacltokens/status
       - consulacltokens/finalizers
     verbs: [update]
+  # spec.catalogSync creates a sync. Without catalogSync.enabled, its status says what is missing.
+  - apiGroups: [consulcluster.dev]
+    resources: [consulcatalogsyncs]
+    verbs: [get, list, watch, create, update, patch, delete]
+  - apiGroups: [consulcluster.dev]
+    resources: [consulcatalogsyncs/status]
+    verbs: [update]
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [get, list, watch, create, patch, delete]
@@ -126,6 +133,7 @@ rules:
       - consulaclpolicies
       - consulaclroles
       - consulacltokens
+      - consulcatalogsyncs
     verbs: [get, list, watch]
   - apiGroups: [consulcluster.dev]
     resources: [consulclusters/scale]
@@ -154,6 +162,7 @@ rules:
       - consulaclpolicies
       - consulaclroles
       - consulacltokens
+      - consulcatalogsyncs
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [consulcluster.dev]
     resources: [consulclusters/scale]

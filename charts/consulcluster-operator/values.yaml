@@ -31,6 +31,13 @@ crds:
   # Keep them when the release is uninstalled. Otherwise all ConsulClusters are deleted with the release.
   keep: true
 
+catalogSync:
+  # Run catalog syncs, and give the operator the permissions for them: EndpointSlices, Ingresses and Nodes.
+  enabled: false
+  # Namespaces whose syncs may read and write Services of other namespaces, create ClusterIP Services and connect to
+  # clusters that run elsewhere. Everybody who may edit such a namespace can do that.
+  trustedNamespaces: []
+
 openshift:
   # Let OpenShift choose the user of the operator's pods. Clusters need `openshift: true` in their spec.
   enabled: false

@@ -4,6 +4,7 @@
 //! result but requeues the cluster, so no cluster delays another.
 
 pub mod backup;
+mod catalog_sync;
 mod cluster_cache;
 pub mod consul_objects;
 mod health;
@@ -31,6 +32,7 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource, ResourceExt as _};
 
+use crate::catalog_sync::access::Policy;
 use crate::crd::{ConsulCluster, ConsulRestore};
 use crate::driver::kube::agents::{Agents, Reach};
 use crate::driver::kube::client::watch_settings;
@@ -65,6 +67,8 @@ pub struct Options {
     pub identity: String,
     /// Whether this operator is still the leader.
     pub leads: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// What catalog syncs may do.
+    pub catalog_sync: Policy,
 }
 
 /// Reconciles clusters.
@@ -85,6 +89,7 @@ pub async fn run(
     shutdown: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
     let namespace = options.namespace.clone();
+    let (reach, policy) = (options.reach, options.catalog_sync.clone());
     let shutdown = shutdown.shared();
     let worker = Arc::new(Worker::new(client.clone(), options, metrics));
     let backups = backup::run(
@@ -97,6 +102,14 @@ pub async fn run(
         namespace.clone(),
         shutdown.clone(),
     );
+    let syncs = catalog_sync::Worker {
+        shared: Arc::clone(&worker.shared),
+        reach,
+        policy,
+        recorder: worker.recorder.clone(),
+        metrics: Arc::clone(&worker.metrics),
+    };
+    let syncs = catalog_sync::run(syncs, shutdown.clone());
     let scope = Scope { client, namespace };
     let resource = ApiResource::erase::<ConsulCluster>(&());
     let clusters = objects_in(scope.namespace.as_deref(), &scope.client, &resource);
@@ -130,7 +143,7 @@ pub async fn run(
     let prune = async move {
         tokio::select! { () = prune => {}, () = shutdown => {} }
     };
-    tokio::join!(clusters, backups, objects, prune);
+    tokio::join!(clusters, backups, objects, syncs, prune);
 }
 
 /// Runs one controller until `shutdown` completes, and then until its reconciliations are done.
@@ -291,6 +304,7 @@ impl Worker {
             reach,
             identity,
             leads,
+            catalog_sync: _,
         } = options;
         let reporter = Reporter {
             controller: names::MANAGER.to_owned(),

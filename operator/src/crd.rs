@@ -8,6 +8,7 @@
 #![allow(unreachable_pub)]
 
 mod bootstrap;
+mod catalog_sync;
 mod client_data;
 mod consul_objects;
 mod external_access;
@@ -32,6 +33,11 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use bootstrap::TOKEN_KEY;
 pub use bootstrap::{Bootstrap, BootstrapSource, CopiedCatalog};
+pub use catalog_sync::{
+    CatalogSync, CatalogSyncSummary, ConsulCatalogSync, ConsulCatalogSyncSpec,
+    ConsulCatalogSyncStatus, ExternalCluster, IngressAddress, LabelOperator, LabelRequirement,
+    NodePortAddress, ServiceSelector, SyncedServiceType, ToConsul, ToKubernetes,
+};
 pub use client_data::ClientStorage;
 pub use consul_objects::{
     ConsulACLPolicy, ConsulACLPolicySpec, ConsulACLRole, ConsulACLRoleSpec, ConsulACLToken,
@@ -405,6 +411,11 @@ pub struct ConsulClusterSpec {
     /// Initial data of a new cluster, from a source other than a snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
+
+    /// Sync between the Services of Kubernetes and the catalog. The operator carries it out through a
+    /// ConsulCatalogSync with the name of this cluster. Default: none. A change restarts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub catalog_sync: Option<CatalogSync>,
 
     /// How running servers are replaced.
     #[serde(default)]

@@ -17,12 +17,14 @@
 //! - `live_settings`: which part of the configuration needs no restart
 //! - `backup`: snapshots and restores
 //! - `consul_objects`: config entries, ACL policies, roles and tokens as resources
+//! - `catalog_sync`: Services of Kubernetes in the catalog, and the other way round
 //! - `driver`: Kubernetes and local processes
 //! - `controller`: the reconcile loops
 //! - `cli`: the command line
 
 mod agent_config;
 mod backup;
+pub mod catalog_sync;
 pub mod cli;
 mod consul_objects;
 pub mod controller;

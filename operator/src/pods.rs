@@ -89,6 +89,7 @@ pub(crate) fn template(cluster: &ConsulCluster, pod: Pod) -> Value {
         bootstrap: _,
         update_policy: _,
         recovery: _,
+        catalog_sync: _,
         paused: _,
         hibernate: _,
     } = &cluster.spec;

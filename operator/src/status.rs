@@ -69,6 +69,7 @@ pub(crate) fn status(
         copied: before.copied,
         security: before.security,
         selector: before.selector,
+        catalog_sync: before.catalog_sync,
         operator: before.operator,
         conditions,
     }

@@ -20,7 +20,7 @@ const MONITORING_VALUES: &str = "metrics.serviceMonitor.enabled=true,metrics.pod
 /// Values that together cover every branch of the templates.
 const VARIANTS: [&str; 5] = [
     "",
-    "watchNamespace=somewhere,crds.keep=false,openshift.enabled=true",
+    "watchNamespace=somewhere,crds.keep=false,openshift.enabled=true,catalogSync.enabled=true,catalogSync.trustedNamespaces={a,b}",
     "crds.install=false,userRoles.create=true",
     "replicas=2,podDisruptionBudget.enabled=true,crds.install=false,priorityClassName=system-cluster-critical",
     "serviceAccount.create=false,serviceAccount.name=other,imagePullSecrets[0].name=secret,podLabels.a=b,nodeSelector.c=d,\
@@ -181,6 +181,9 @@ fn the_chart_grants_what_the_operator_asks_for() {
             "{to:?}, left: the chart, right: `operator rbac`"
         );
     }
+    let with_sync = print(&["--catalog-sync"]).expect("operator rbac --catalog-sync");
+    let granted = rules(&template("catalogSync.enabled=true"), None);
+    assert_eq!(granted, rules(&with_sync, None));
 }
 
 /// Several releases in one Kubernetes cluster would own the same roles, as they would own the same definitions.

@@ -147,6 +147,20 @@ groups:
         annotations:
           summary: 'The last verified snapshot of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} old'
           description: Silence this alert for schedules that run less than daily.
+      - alert: ConsulCatalogSyncBehind
+        expr: operator_catalog_sync_lag_seconds > 60 unless on (namespace, sync) label_replace(operator_cluster_hibernated == 1, "sync", "$1", "cluster", "(.*)")
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The catalog sync {{ $labels.namespace }}/{{ $labels.sync }} ({{ $labels.direction }}) is {{ $value | humanizeDuration }} behind'
+          description: Clients may get addresses that are gone. The condition `Ready` of the ConsulCatalogSync has the reason and the remedy.
+      - alert: ConsulCatalogSyncServicesFailed
+        expr: operator_catalog_sync_failed_services > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} services of the catalog sync {{ $labels.namespace }}/{{ $labels.sync }} are not synced as they ask for'
+          description: '`.status.failures` of the ConsulCatalogSync has the reasons. All other services are synced.'
       - alert: ConsulOperatorErrors
         expr: sum by (reason) (rate(operator_reconcile_errors_total{reason!~"Conflict|Changed"}[10m])) > 0.05
         for: 15m

@@ -37,6 +37,21 @@
     - consulacltokens/status
     - consulacltokens/finalizers
   verbs: [update]
+# spec.catalogSync creates a sync. Without catalogSync.enabled, its status says what is missing.
+- apiGroups: [consulcluster.dev]
+  resources: [consulcatalogsyncs]
+  verbs: [get, list, watch, create, update, patch, delete]
+- apiGroups: [consulcluster.dev]
+  resources: [consulcatalogsyncs/status]
+  verbs: [update]
+{{- if (.Values.catalogSync | default dict).enabled }}
+- apiGroups: [discovery.k8s.io]
+  resources: [endpointslices]
+  verbs: [list, watch, create, patch, delete]
+- apiGroups: [networking.k8s.io]
+  resources: [ingresses]
+  verbs: [list, watch]
+{{- end }}
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get, list, watch, create, patch, delete]

@@ -52,6 +52,15 @@ spec:
             - name: OPERATOR_NAMESPACE
               value: {{ . | quote }}
             {{- end }}
+            {{- $sync := .Values.catalogSync | default dict }}
+            {{- if $sync.enabled }}
+            - name: OPERATOR_CATALOG_SYNC
+              value: "true"
+            {{- with $sync.trustedNamespaces }}
+            - name: OPERATOR_CATALOG_SYNC_TRUSTED_NAMESPACES
+              value: {{ join "," . | quote }}
+            {{- end }}
+            {{- end }}
             - name: OPERATOR_LEADER_ELECT
               value: "true"
             - name: OPERATOR_LOG

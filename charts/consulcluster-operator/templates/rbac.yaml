@@ -53,6 +53,39 @@ subjects:
     namespace: {{ .Release.Namespace }}
 ---
 {{- end }}
+{{- if (.Values.catalogSync | default dict).enabled }}
+# Catalog sync: the addresses of nodes for NodePort Services, and the UID that identifies the Kubernetes cluster.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}-{{ .Release.Namespace }}-catalog-sync
+  labels:
+    {{- include "operator.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: [kube-system]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $name }}-{{ .Release.Namespace }}-catalog-sync
+  labels:
+    {{- include "operator.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $name }}-{{ .Release.Namespace }}-catalog-sync
+subjects:
+  - kind: ServiceAccount
+    name: {{ $account }}
+    namespace: {{ .Release.Namespace }}
+---
+{{- end }}
 # The Lease for the leader election.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

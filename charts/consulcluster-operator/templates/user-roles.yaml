@@ -21,6 +21,7 @@ rules:
       - consulaclpolicies
       - consulaclroles
       - consulacltokens
+      - consulcatalogsyncs
     verbs: [get, list, watch]
   - apiGroups: [consulcluster.dev]
     resources: [consulclusters/scale]
@@ -47,6 +48,7 @@ rules:
       - consulaclpolicies
       - consulaclroles
       - consulacltokens
+      - consulcatalogsyncs
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [consulcluster.dev]
     resources: [consulclusters/scale]

@@ -16,12 +16,15 @@ pub(super) struct Args {
     /// outside of the Kubernetes cluster
     #[arg(long)]
     proxy: bool,
+    /// Include what `operator run --catalog-sync` needs, with a ClusterRole for nodes
+    #[arg(long)]
+    catalog_sync: bool,
     /// Namespace of the Lease, which is the namespace of the operator
     #[arg(long, default_value = "consul-operator")]
     lease_namespace: String,
     /// Print only the ClusterRoles that add the custom resources to Kubernetes' roles view, edit and
     /// admin
-    #[arg(long, conflicts_with_all = ["namespaced", "proxy", "lease_namespace"])]
+    #[arg(long, conflicts_with_all = ["namespaced", "proxy", "catalog_sync", "lease_namespace"])]
     users: bool,
 }
 
@@ -30,10 +33,25 @@ pub(super) fn run(args: &Args) -> anyhow::Result<()> {
         let [view, edit] = rbac::user_roles();
         return super::print(&format!("{}---\n{}", yaml(&view)?, yaml(&edit)?));
     }
-    let main = match &args.namespaced {
-        Some(namespace) => yaml(&rbac::role(namespace, args.proxy))?,
-        None => yaml(&rbac::cluster_role(args.proxy))?,
+    let more = match args.catalog_sync {
+        true => rbac::catalog_sync_rules(),
+        false => Vec::new(),
     };
+    let mut main = match &args.namespaced {
+        Some(namespace) => {
+            let mut role = rbac::role(namespace, args.proxy);
+            role.rules.get_or_insert_default().extend(more);
+            yaml(&role)?
+        }
+        None => {
+            let mut role = rbac::cluster_role(args.proxy);
+            role.rules.get_or_insert_default().extend(more);
+            yaml(&role)?
+        }
+    };
+    if args.catalog_sync {
+        main = format!("{main}---\n{}", yaml(&rbac::catalog_sync_role())?);
+    }
     super::print(&format!(
         "{main}---\n{}",
         yaml(&rbac::lease_role(&args.lease_namespace))?

@@ -11,6 +11,7 @@ use kube::{Client, Config};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+use crate::catalog_sync::access::Policy;
 use crate::controller::lease::Elector;
 use crate::controller::{self, Health, Metrics, Options, SHUTDOWN_TIME_MAX};
 use crate::driver::kube::agents::Reach;
@@ -40,6 +41,13 @@ pub(super) struct Args {
     /// How the operator connects to the agents
     #[arg(long, env = "OPERATOR_AGENTS", value_enum, default_value = "auto")]
     agents: Agents,
+    /// Run catalog syncs; needs the roles of `operator rbac --catalog-sync`
+    #[arg(long, env = "OPERATOR_CATALOG_SYNC")]
+    catalog_sync: bool,
+    /// Namespaces, separated by commas, whose catalog syncs may read and write Services of other
+    /// namespaces, write EndpointSlices and connect to clusters that run elsewhere
+    #[arg(long, env = "OPERATOR_CATALOG_SYNC_TRUSTED_NAMESPACES", value_name = "NAMESPACES", value_delimiter = ',', value_parser = namespace_name)]
+    catalog_sync_trusted_namespaces: Vec<String>,
     /// Elect a leader with a Lease; needed for more than one replica
     #[arg(long, env = "OPERATOR_LEADER_ELECT")]
     leader_elect: bool,
@@ -88,6 +96,11 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
     });
     let held = elector.as_ref().map(Elector::held);
     let options = Options {
+        catalog_sync: Policy {
+            is_enabled: args.catalog_sync,
+            trusted_namespaces: args.catalog_sync_trusted_namespaces,
+            watched_namespace: args.namespace.clone(),
+        },
         namespace: args.namespace,
         image: args.agent_image,
         reach: reach(args.agents),
@@ -185,6 +198,14 @@ fn reach(agents: Agents) -> Reach {
         Agents::Proxy => Reach::Proxy,
         Agents::Auto if in_pod => Reach::Direct,
         Agents::Auto => Reach::Proxy,
+    }
+}
+
+fn namespace_name(text: &str) -> Result<String, &'static str> {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    match (1..=63).contains(&text.len()) && text.chars().all(is_plain) {
+        true => Ok(text.to_owned()),
+        false => Err("give exact names of namespaces; patterns are not supported"),
     }
 }
 

@@ -91,7 +91,7 @@ async fn run_kind(
 
 /// Waits for the CRD and the right to read it. After an upgrade they may come later than the
 /// operator, and a controller without them would not say what is missing.
-async fn wait_until_served(all: &Api<ObjectMetadata>, plural: &str) {
+pub(super) async fn wait_until_served(all: &Api<ObjectMetadata>, plural: &str) {
     let one = ListParams::default().limit(1);
     while let Err(error) = all.list(&one).await {
         tracing::info!(%error, "cannot read {plural}: install the CRDs and the RBAC roles of this version");

@@ -12,6 +12,7 @@ use prometheus::{
 use serde::Serialize;
 use serde_json::Value;
 
+use super::catalog_sync::SyncMetrics;
 use crate::crd::{
     ConsulClusterStatus, ConsulSnapshotSchedule, ConsulSnapshotScheduleStatus, condition,
 };
@@ -102,6 +103,7 @@ pub struct Metrics {
     pub clusters: IntGauge,
     /// Seconds between reconciliations that had to wait and the next one that could continue.
     pub waited: Counter,
+    pub(super) catalog_sync: SyncMetrics,
     leader: IntGauge,
     durations: Histogram,
     errors: IntCounterVec,
@@ -156,6 +158,7 @@ impl Default for Metrics {
             ),
             clusters: register(r, IntGauge::new("operator_clusters", "Number of clusters.")),
             waited: register(r, waited),
+            catalog_sync: SyncMetrics::new(r),
             leader: register(
                 r,
                 IntGauge::new("operator_leader", "Whether this replica is the leader."),
@@ -205,7 +208,7 @@ impl Default for Metrics {
     }
 }
 
-fn register<M: Collector + Clone + 'static>(
+pub(super) fn register<M: Collector + Clone + 'static>(
     registry: &Registry,
     metric: prometheus::Result<M>,
 ) -> M {
@@ -382,6 +385,7 @@ impl Metrics {
         let names = series.filter_map(|line| line.split(['{', ' ']).next());
         names
             .chain(metrics.gauges.into_keys())
+            .chain(SyncMetrics::NAMES)
             .map(str::to_owned)
             .collect()
     }

@@ -27,6 +27,7 @@ async fn shutdown_time(answer: fn(&http::Uri) -> Option<serde_json::Value>) -> D
         reach: Reach::Direct,
         identity: "a".to_owned(),
         leads: Arc::new(|| true),
+        catalog_sync: Policy::default(),
     };
     let (client, began) = (Client::new(service, "default"), Instant::now());
     let all = run(client, options, Arc::default(), sleep(SIGNAL));

@@ -7,9 +7,9 @@ use serde::Deserialize;
 use serde_yaml::Value;
 
 use super::{
-    ConsulACLPolicy, ConsulACLRole, ConsulACLToken, ConsulCluster, ConsulClusterSpec,
-    ConsulClusterStatus, ConsulConfigEntry, ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule,
-    Invalid, validate,
+    ConsulACLPolicy, ConsulACLRole, ConsulACLToken, ConsulCatalogSync, ConsulCluster,
+    ConsulClusterSpec, ConsulClusterStatus, ConsulConfigEntry, ConsulRestore, ConsulSnapshot,
+    ConsulSnapshotSchedule, Invalid, validate,
 };
 
 const API_VERSION: &str = "consulcluster.dev/v1alpha1";
@@ -29,6 +29,7 @@ pub fn manifests() -> Result<Vec<(String, String)>, serde_yaml::Error> {
         ConsulACLPolicy::crd(),
         ConsulACLRole::crd(),
         ConsulACLToken::crd(),
+        ConsulCatalogSync::crd(),
     ];
     let text = |crd: CustomResourceDefinition| {
         let yaml = serde_yaml::to_string(&crd)?;

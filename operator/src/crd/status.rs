@@ -144,6 +144,9 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub selector: Option<String>,
+    /// State of `spec.catalogSync`. The ConsulCatalogSync with the name of this cluster has more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub catalog_sync: Option<super::CatalogSyncSummary>,
     /// The pod of the operator that last changed this status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]

@@ -420,6 +420,7 @@ fn every_field_has_a_description() {
         ConsulACLPolicy::crd(),
         ConsulACLRole::crd(),
         ConsulACLToken::crd(),
+        ConsulCatalogSync::crd(),
     ];
     let mut bare = Vec::new();
     for crd in all {

@@ -354,6 +354,7 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         tls,
         acl,
         restore_from,
+        catalog_sync,
         // Refused instead.
         bootstrap: _,
         recovery: _,
@@ -411,6 +412,7 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
             pods,
         ),
         ("spec.podMetadata", pod_metadata.is_some(), pods),
+        ("spec.catalogSync", catalog_sync.is_some(), pods),
         ("spec.jobs", jobs.is_some(), pods),
         ("spec.gossip", gossip_on, pods),
         ("spec.tls", tls_on, pods),

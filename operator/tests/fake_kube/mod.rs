@@ -215,6 +215,7 @@ impl FakeKube {
             reach: Reach::Proxy,
             identity: "test".into(),
             leads: Arc::new(|| true),
+            catalog_sync: Default::default(),
         };
         Worker::new(client, options, Arc::new(Metrics::default()))
     }

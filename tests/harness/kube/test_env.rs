@@ -8,7 +8,7 @@ use super::commands::{image, kubectl, run_checked, source_path};
 use super::{Kube, Resource, wait_for};
 
 /// Plurals of the custom resources.
-pub const CRDS: [&str; 8] = [
+pub const CRDS: [&str; 9] = [
     "consulclusters",
     "consulsnapshots",
     "consulsnapshotschedules",
@@ -17,6 +17,7 @@ pub const CRDS: [&str; 8] = [
     "consulaclpolicies",
     "consulaclroles",
     "consulacltokens",
+    "consulcatalogsyncs",
 ];
 
 /// Phases of a bootstrap, in their order.

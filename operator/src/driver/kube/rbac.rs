@@ -10,7 +10,7 @@ pub(crate) const NAME: &str = "consul-operator";
 const READ: [&str; 3] = ["get", "list", "watch"];
 
 /// The custom resources.
-const CUSTOM: [&str; 8] = [
+const CUSTOM: [&str; 9] = [
     "consulclusters",
     "consulsnapshots",
     "consulsnapshotschedules",
@@ -19,6 +19,7 @@ const CUSTOM: [&str; 8] = [
     "consulaclpolicies",
     "consulaclroles",
     "consulacltokens",
+    "consulcatalogsyncs",
 ];
 
 fn rule(group: &str, resources: &[&str], verbs: &[&str]) -> PolicyRule {
@@ -86,6 +87,17 @@ pub(crate) fn rules() -> Vec<PolicyRule> {
             ],
             &["update"],
         ),
+        // `spec.catalogSync` creates a sync. Without `catalog_sync_rules`, its status says what is missing.
+        rule(
+            "consulcluster.dev",
+            &["consulcatalogsyncs"],
+            &with(&["create", "update", "patch", "delete"]),
+        ),
+        rule(
+            "consulcluster.dev",
+            &["consulcatalogsyncs/status"],
+            &["update"],
+        ),
         rule("batch", &["jobs"], &with(&["create", "patch", "delete"])),
         rule(
             "apps",
@@ -122,6 +134,29 @@ pub(crate) fn rules() -> Vec<PolicyRule> {
         rule("", &["events"], &["list"]),
         rule("events.k8s.io", &["events"], &["create", "patch"]),
     ]
+}
+
+/// What catalog sync also needs in every watched namespace.
+pub(crate) fn catalog_sync_rules() -> Vec<PolicyRule> {
+    let verbs = ["list", "watch", "create", "patch", "delete"];
+    vec![
+        rule("discovery.k8s.io", &["endpointslices"], &verbs),
+        rule("networking.k8s.io", &["ingresses"], &["list", "watch"]),
+    ]
+}
+
+/// What catalog sync needs outside of namespaces: the addresses of nodes for NodePort Services, and the
+/// UID that identifies the Kubernetes cluster.
+pub(crate) fn catalog_sync_role() -> ClusterRole {
+    let identity = PolicyRule {
+        resource_names: Some(vec!["kube-system".to_owned()]),
+        ..rule("", &["namespaces"], &["get"])
+    };
+    ClusterRole {
+        metadata: metadata(&format!("{NAME}-catalog-sync"), None),
+        rules: Some(vec![rule("", &["nodes"], &["list", "watch"]), identity]),
+        aggregation_rule: None,
+    }
 }
 
 /// Access to agents through the API server, for an operator outside of the Kubernetes cluster.

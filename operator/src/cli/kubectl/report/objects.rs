@@ -19,7 +19,9 @@ use super::super::read::KubeContext;
 use super::collect::{Collector, bounded};
 use crate::backup::JOB;
 use crate::consul_objects::ObjectKind;
-use crate::crd::{ConsulCluster, ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule};
+use crate::crd::{
+    ConsulCatalogSync, ConsulCluster, ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule,
+};
 use crate::names;
 
 /// Maximum number of objects of a kind, and how many of them one request returns.
@@ -50,7 +52,8 @@ impl Collector<'_> {
             ApiResource::erase::<ConsulRestore>(&()),
         ];
         let consul_objects = ObjectKind::ALL.map(ObjectKind::resource);
-        for resource in backups.into_iter().chain(consul_objects) {
+        let sync = ApiResource::erase::<ConsulCatalogSync>(&());
+        for resource in backups.into_iter().chain(consul_objects).chain([sync]) {
             let mut objects = self.list(&resource, ListParams::default()).await;
             objects.retain(|object| object["spec"]["cluster"].as_str() == Some(own.as_str()));
             found.push((resource, objects));

@@ -1,0 +1,1 @@
+../../../crds/consulcatalogsyncs.consulcluster.dev.yaml

@@ -1,0 +1,368 @@
+//! What the catalog has on the node of a sync, and the transactions that change it.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::annotations::NAMESPACE_META;
+use super::instances::{Instance, Port};
+
+/// Meta key of the node: identity of the sync that owns it.
+const OWNER_META: &str = "external-k8s-sync-owner";
+/// ID of the node's check that fails with the session of the sync.
+pub(super) const HEARTBEAT_CHECK: &str = "catalog-sync";
+const READINESS_CHECK: &str = "Kubernetes Readiness Check";
+/// Operations in a transaction after that of the node. Older Consul takes 64 in all.
+pub(super) const OPERATIONS_MAX: usize = 63;
+/// Size of a transaction after which no instance is added. Consul takes 512 KiB by default.
+const FULL_BYTES: usize = 256 << 10;
+
+/// The node of a sync with everything on it.
+#[derive(Debug, Clone, Default)]
+pub struct Registered {
+    pub(super) node: Option<Node>,
+    pub(super) instances: BTreeMap<Arc<str>, Entry>,
+    /// The session that the heartbeat check names, and whether it passes.
+    pub(super) heartbeat: Option<(String, bool)>,
+}
+
+/// A node of the catalog.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Node {
+    #[serde(rename = "ID")]
+    id: String,
+    node: String,
+    address: String,
+    tagged_addresses: Option<BTreeMap<String, String>>,
+    meta: Option<BTreeMap<String, String>>,
+    modify_index: u64,
+}
+
+/// A registered instance. Its content is only compared, so hashes stand for it.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(from = "ServiceRow")]
+pub(super) struct Entry {
+    /// Whether a sync registered it. Others may use the node, too.
+    pub(super) is_synced: bool,
+    content: u64,
+    /// None if there are no named ports, which Consul only has since 1.22.
+    ports: Option<u64>,
+    /// Readiness checks: ID, and whether it passes.
+    pub(super) checks: Vec<(String, bool)>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct ServiceRow {
+    service: String,
+    address: String,
+    port: u16,
+    ports: Option<Vec<Port>>,
+    tags: Option<Vec<String>>,
+    meta: Option<BTreeMap<String, String>>,
+    weights: Option<Weights>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Weights {
+    passing: u64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct NodeRows {
+    node: Option<Node>,
+    services: Option<BTreeMap<Arc<str>, Entry>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct CheckRow {
+    #[serde(rename = "CheckID")]
+    id: String,
+    name: String,
+    status: String,
+    #[serde(rename = "ServiceID")]
+    service_id: String,
+    definition: Option<Definition>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Definition {
+    session_name: String,
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+impl From<ServiceRow> for Entry {
+    fn from(row: ServiceRow) -> Self {
+        let (tags, meta) = (row.tags.unwrap_or_default(), row.meta.unwrap_or_default());
+        let weight = row.weights.map_or(1, |weights| weights.passing);
+        let ports = row.ports.filter(|ports| !ports.is_empty());
+        Self {
+            is_synced: meta.contains_key(NAMESPACE_META),
+            content: hash((row.service, row.address, row.port, tags, meta, weight)),
+            ports: ports.map(hash),
+            checks: Vec::new(),
+        }
+    }
+}
+
+impl Entry {
+    /// The entry that a registration leaves, without checks.
+    pub(super) fn of(instance: &Instance) -> Self {
+        let template = &instance.template;
+        let (name, tags, weight) = (&template.name, &template.tags, u64::from(template.weight));
+        let (address, port, meta) = (&instance.address, instance.port(), instance.meta());
+        Self {
+            is_synced: true,
+            content: hash((name, address, port, tags, meta, weight)),
+            ports: Some(hash(&*instance.ports)),
+            checks: Vec::new(),
+        }
+    }
+
+    pub(super) fn matches(&self, instance: &Instance) -> bool {
+        let wanted = Self::of(instance);
+        self.content == wanted.content && (self.ports.is_none() || self.ports == wanted.ports)
+    }
+}
+
+impl Registered {
+    /// Reads the response of `/v1/catalog/node/NAME`.
+    ///
+    /// # Errors
+    /// It has another form.
+    pub fn read(body: &[u8]) -> Result<Self, serde_json::Error> {
+        let rows = serde_json::from_slice::<Option<NodeRows>>(body)?.unwrap_or_default();
+        Ok(Self {
+            node: rows.node,
+            instances: rows.services.unwrap_or_default(),
+            heartbeat: None,
+        })
+    }
+
+    /// Adds the response of `/v1/health/node/NAME`.
+    ///
+    /// # Errors
+    /// It has another form.
+    pub fn with_checks(mut self, body: &[u8]) -> Result<Self, serde_json::Error> {
+        for check in serde_json::from_slice::<Option<Vec<CheckRow>>>(body)?.unwrap_or_default() {
+            let passes = check.status == "passing";
+            if check.id == HEARTBEAT_CHECK {
+                self.heartbeat = Some((check.definition.unwrap_or_default().session_name, passes));
+            } else if check.name == READINESS_CHECK
+                && let Some(entry) = self.instances.get_mut(check.service_id.as_str())
+            {
+                entry.checks.reserve_exact(1);
+                entry.checks.push((check.id, passes));
+            }
+        }
+        Ok(self)
+    }
+}
+
+impl Node {
+    /// A node that does not exist yet. No agent runs there, so the address means nothing.
+    pub(super) fn new(name: &str) -> Self {
+        Self {
+            node: name.to_owned(),
+            address: "127.0.0.1".to_owned(),
+            ..Self::default()
+        }
+    }
+
+    fn meta(&self, key: &str) -> Option<&str> {
+        self.meta.as_ref()?.get(key).map(String::as_str)
+    }
+
+    pub(super) fn owner(&self) -> Option<&str> {
+        self.meta(OWNER_META)
+    }
+
+    pub(super) fn is_of_a_sync(&self) -> bool {
+        self.meta("external-source") == Some("kubernetes")
+    }
+
+    pub(super) fn owned_by(mut self, owner: &str) -> Self {
+        let meta = self.meta.get_or_insert_default();
+        meta.insert("external-source".to_owned(), "kubernetes".to_owned());
+        meta.insert(OWNER_META.to_owned(), owner.to_owned());
+        self
+    }
+}
+
+/// How a registration gives the ports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PortForm {
+    Named,
+    /// For Consul before 1.22, which refuses the field `Ports`.
+    Single,
+}
+
+/// One change of the catalog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Operation {
+    /// With its named ports, or with the default port alone.
+    Register(Arc<Instance>, PortForm),
+    SetCheck(Arc<Instance>),
+    /// With the IDs of the instance and of the check.
+    DeleteCheck(Arc<str>, String),
+    /// Also deletes the instance's checks.
+    Deregister(Arc<str>),
+    /// With the name of the session.
+    SetHeartbeat(String),
+    DeleteHeartbeat,
+    DeleteNode,
+}
+
+impl Operation {
+    pub(super) fn instance_id(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Register(instance, _) | Self::SetCheck(instance) => Some(&instance.id),
+            Self::DeleteCheck(id, _) | Self::Deregister(id) => Some(id),
+            Self::SetHeartbeat(_) | Self::DeleteHeartbeat | Self::DeleteNode => None,
+        }
+    }
+
+    fn to_json(&self, node: &str) -> Value {
+        let delete_check =
+            |id: &str| json!({"Check": {"Verb": "delete", "Check": {"Node": node, "CheckID": id}}});
+        match self {
+            Self::Register(instance, form) => {
+                let template = &instance.template;
+                let mut service = json!({
+                    "ID": instance.id, "Service": template.name, "Tags": template.tags,
+                    "Address": instance.address, "Port": instance.port(), "Meta": instance.meta(),
+                    "Weights": {"Passing": template.weight, "Warning": 1},
+                });
+                if *form == PortForm::Named && !instance.ports.is_empty() {
+                    service["Ports"] = json!(*instance.ports);
+                }
+                json!({"Service": {"Verb": "set", "Node": node, "Service": service}})
+            }
+            Self::SetCheck(instance) => {
+                let (status, output) = match instance.is_ready {
+                    Some(false) => ("critical", "Kubernetes health checks failing"),
+                    _ => ("passing", "Kubernetes health checks passing"),
+                };
+                json!({"Check": {"Verb": "set", "Check": {
+                    "Node": node, "CheckID": instance.check_id(), "Name": READINESS_CHECK,
+                    "Type": "kubernetes-readiness", "ServiceID": instance.id,
+                    "Status": status, "Output": output,
+                }}})
+            }
+            Self::DeleteCheck(_, id) => delete_check(id),
+            Self::Deregister(id) => {
+                json!({"Service": {"Verb": "delete", "Node": node, "Service": {"ID": id}}})
+            }
+            Self::SetHeartbeat(session) => json!({"Check": {"Verb": "set", "Check": {
+                "Node": node, "CheckID": HEARTBEAT_CHECK, "Name": "Kubernetes Catalog Sync",
+                "Notes": "Critical while the catalog sync of this Kubernetes cluster does not work",
+                "Type": "session", "Status": "passing", "Definition": {"SessionName": session},
+            }}}),
+            Self::DeleteHeartbeat => delete_check(HEARTBEAT_CHECK),
+            Self::DeleteNode => json!({"Node": {"Verb": "delete", "Node": {"Node": node}}}),
+        }
+    }
+}
+
+/// A request for `/v1/txn`. It begins with a check-and-set of the node, so it changes nothing once the
+/// node has another owner.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Transaction {
+    pub(super) operations: Vec<Operation>,
+    node: String,
+    /// The JSON array without its closing bracket.
+    body: String,
+}
+
+impl Transaction {
+    pub(super) fn on(node: &Node) -> Self {
+        Self {
+            operations: Vec::new(),
+            node: node.node.clone(),
+            body: format!("[{}", json!({"Node": {"Verb": "cas", "Node": node}})),
+        }
+    }
+
+    /// Whether these operations for one more instance fit.
+    pub(super) fn has_room(&self, more: &[Operation]) -> bool {
+        self.operations.is_empty()
+            || (self.operations.len() + more.len() <= OPERATIONS_MAX
+                && self.body.len() < FULL_BYTES)
+    }
+
+    pub(super) fn push(&mut self, operation: Operation) {
+        self.body.push(',');
+        self.body
+            .push_str(&operation.to_json(&self.node).to_string());
+        self.operations.push(operation);
+    }
+
+    /// The body of the request.
+    pub fn body(&self) -> String {
+        format!("{}]", self.body)
+    }
+}
+
+/// The response to a [`Transaction`], with status 200 or 409.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Outcome {
+    pub(super) results: Option<Vec<OperationResult>>,
+    pub(super) errors: Option<Vec<OperationError>>,
+    /// The optional field for which Consul refused the whole request.
+    #[serde(skip)]
+    pub(super) unknown: Option<OptionalField>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct OperationResult {
+    pub(super) node: Option<Node>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct OperationError {
+    pub(super) op_index: usize,
+    pub(super) what: String,
+}
+
+/// Fields that older releases of Consul lack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OptionalField {
+    Ports,
+    SessionName,
+}
+
+impl Outcome {
+    /// The outcome for a response with status 400, if it names a field that the sync can do without.
+    pub fn of_unknown_field(response: &str) -> Option<Self> {
+        let field = match response.split_once("unknown field ")?.1.split('"').nth(1)? {
+            "Ports" => OptionalField::Ports,
+            "SessionName" => OptionalField::SessionName,
+            _ => return None,
+        };
+        Some(Self {
+            unknown: Some(field),
+            ..Self::default()
+        })
+    }
+
+    /// Consul's first reason, if it refused the transaction.
+    pub fn first_error(&self) -> Option<&str> {
+        Some(&self.errors.as_ref()?.first()?.what)
+    }
+}

@@ -1,0 +1,421 @@
+//! The planner from Kubernetes to the catalog.
+//!
+//! It knows the instances that Kubernetes asks for and those that are registered, and keeps the
+//! difference up to date. So an event costs as much as its Service, whatever the size of the cluster.
+
+mod objects;
+mod removal;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::catalog::{
+    Entry, Node, Operation, OptionalField, Outcome, PortForm, Registered, Transaction,
+};
+use super::instances::{Instance, instances};
+use super::{Blocker, Failure, Key, Subject, excerpt};
+use crate::crd::ToConsul;
+pub use objects::Objects;
+pub use removal::removal;
+
+type Id = Arc<str>;
+
+/// What to do next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Wait: a list of Kubernetes objects is incomplete, so anything may still be alive.
+    AwaitLists,
+    /// Read the node and pass it to [`Planner::observe`].
+    ReadCatalog,
+    /// The node belongs to somebody else.
+    Blocked(Blocker),
+    /// Send this, and pass the response to [`Planner::record`].
+    Write(Transaction),
+    /// The catalog matches Kubernetes, apart from the [failures](Planner::failures).
+    Done,
+}
+
+/// The state of one sync from Kubernetes to the catalog.
+#[derive(Debug)]
+pub struct Planner {
+    /// The watches write here.
+    pub objects: Objects,
+    settings: ToConsul,
+    owner: String,
+    adopts: bool,
+    /// What this Consul has turned out not to know.
+    unknown: Vec<OptionalField>,
+    ids_of: BTreeMap<Key, Vec<Id>>,
+    /// Services with one name in the catalog can ask for the same ID. The first by key gets it.
+    wanted: BTreeMap<Id, Vec<(Key, Arc<Instance>)>>,
+    /// None while it is not known.
+    registered: Option<Registered>,
+    to_write: BTreeSet<Id>,
+    to_remove: BTreeSet<Id>,
+    invalid: BTreeMap<Key, Vec<String>>,
+    /// IDs that several Services ask for with different ports.
+    contested: BTreeSet<Id>,
+    /// What Consul refused, with its reason. It is left out until it changes or is retried.
+    refused: BTreeMap<Id, String>,
+}
+
+impl Planner {
+    /// A planner that knows nothing yet. With `adopts` it takes over a node of consul-k8s.
+    pub fn new(settings: ToConsul, owner: String, adopts: bool) -> Self {
+        Self {
+            objects: Objects::default(),
+            settings,
+            owner,
+            adopts,
+            unknown: Vec::new(),
+            ids_of: BTreeMap::new(),
+            wanted: BTreeMap::new(),
+            registered: None,
+            to_write: BTreeSet::new(),
+            to_remove: BTreeSet::new(),
+            invalid: BTreeMap::new(),
+            contested: BTreeSet::new(),
+            refused: BTreeMap::new(),
+        }
+    }
+
+    /// Takes in what the catalog has.
+    pub fn observe(&mut self, registered: Registered) {
+        let ids = registered.instances.keys().chain(self.wanted.keys());
+        let ids: BTreeSet<Id> = ids.cloned().collect();
+        self.registered = Some(registered);
+        self.to_write.clear();
+        self.to_remove.clear();
+        self.refused.clear();
+        ids.iter().for_each(|id| self.compare(id));
+    }
+
+    /// Notes that the catalog may differ from what is known, for example after a write without a response.
+    pub fn forget_catalog(&mut self) {
+        self.registered = None;
+    }
+
+    /// Lets the next transactions try again what Consul refused.
+    pub fn retry_refused(&mut self) {
+        let refused = std::mem::take(&mut self.refused);
+        refused.keys().for_each(|id| self.compare(id));
+    }
+
+    /// The next step. Registrations come before removals, so a service whose pods are replaced never
+    /// looks empty.
+    pub fn step(&mut self) -> Step {
+        if !self.objects.is_complete(&self.settings) {
+            return Step::AwaitLists;
+        }
+        while let Some(key) = self.objects.changed.pop_first() {
+            self.compute(key);
+        }
+        let Some(registered) = &self.registered else {
+            return Step::ReadCatalog;
+        };
+        let node = match self.node(registered) {
+            Ok(node) => node,
+            Err(blocker) => return Step::Blocked(blocker),
+        };
+        let mut transaction = Transaction::on(&node);
+        if registered.heartbeat.is_some() && self.settings.fail_after_seconds.is_none() {
+            transaction.push(Operation::DeleteHeartbeat);
+        }
+        for id in self.to_write.iter().chain(&self.to_remove) {
+            let operations = self.operations(id);
+            if !transaction.has_room(&operations) {
+                break;
+            }
+            operations.into_iter().for_each(|one| transaction.push(one));
+        }
+        match transaction.operations.is_empty() && registered.node.as_ref() == Some(&node) {
+            true => Step::Done,
+            false => Step::Write(transaction),
+        }
+    }
+
+    /// The transaction that ties the health of the node to a live session, unless that is done.
+    pub fn heartbeat(&self, session: &str) -> Option<Transaction> {
+        let registered = self.registered.as_ref()?;
+        let found = registered.heartbeat.as_ref();
+        let is_tied = found.is_some_and(|(name, passes)| *passes && name == session);
+        if is_tied || self.lacks_session_checks() {
+            return None;
+        }
+        let mut transaction = Transaction::on(&self.node(registered).ok()?);
+        transaction.push(Operation::SetHeartbeat(session.to_owned()));
+        Some(transaction)
+    }
+
+    /// Takes in the response to a transaction.
+    ///
+    /// # Errors
+    /// Consul's reason, if it refused more than single instances.
+    pub fn record(&mut self, transaction: Transaction, outcome: Outcome) -> Result<(), String> {
+        if let Some(field) = outcome.unknown {
+            if self.unknown.contains(&field) {
+                return Err(format!("unknown field {field:?}"));
+            }
+            self.unknown.push(field);
+            return Ok(());
+        }
+        let mut errors = outcome.errors.unwrap_or_default();
+        errors.sort_by_key(|error| error.op_index);
+        for error in &errors {
+            // The first operation is that of the node.
+            let position = error.op_index.checked_sub(1);
+            let operation = position.and_then(|position| transaction.operations.get(position));
+            let Some(id) = operation.and_then(Operation::instance_id) else {
+                self.forget_catalog();
+                return Err(excerpt(&error.what));
+            };
+            self.refused
+                .entry(Arc::clone(id))
+                .or_insert(excerpt(&error.what));
+            self.compare(id);
+        }
+        let Some(registered) = self.registered.as_mut().filter(|_| errors.is_empty()) else {
+            return Ok(());
+        };
+        let mut results = outcome.results.into_iter().flatten();
+        let Some(node) = results.find_map(|result| result.node) else {
+            self.forget_catalog();
+            return Err("the response to a transaction lacks the node".to_owned());
+        };
+        registered.node = Some(node);
+        transaction
+            .operations
+            .iter()
+            .for_each(|one| apply(registered, one));
+        let ids = transaction
+            .operations
+            .iter()
+            .filter_map(Operation::instance_id);
+        ids.for_each(|id| self.compare(id));
+        Ok(())
+    }
+
+    /// Number of instances that are registered as wanted.
+    pub fn instance_count(&self) -> usize {
+        let refused = self
+            .refused
+            .keys()
+            .filter(|id| self.wanted.contains_key(*id));
+        self.wanted
+            .len()
+            .saturating_sub(self.to_write.len() + refused.count())
+    }
+
+    /// What is not synced as it asks for.
+    pub fn failures(&self) -> BTreeSet<Failure> {
+        let about = |key: &Key, message: String| Failure {
+            subject: Subject::Service(key.clone(), self.objects.uid(key)),
+            message,
+        };
+        let mut all = BTreeSet::new();
+        for (key, messages) in &self.invalid {
+            all.extend(messages.iter().map(|message| about(key, message.clone())));
+        }
+        for claims in self.contested.iter().filter_map(|id| self.wanted.get(id)) {
+            let message = format!(
+                "Service {} has the same name in the catalog and the same addresses, so only its ports are registered: give this one another name with the annotation consul.hashicorp.com/service-name",
+                claims[0].0
+            );
+            all.extend(
+                claims[1..]
+                    .iter()
+                    .map(|(key, _)| about(key, message.clone())),
+            );
+        }
+        let mut reported = BTreeSet::new();
+        for (id, reason) in &self.refused {
+            let message = format!("Consul refused the change: {reason}");
+            match self.wanted.get(id).map(|claims| &claims[0].0) {
+                Some(key) if reported.insert(key) => all.insert(about(key, message)),
+                Some(_) => false,
+                None => all.insert(Failure {
+                    subject: Subject::Catalog(format!("instance {id:?}")),
+                    message,
+                }),
+            };
+        }
+        if self.lacks_session_checks() {
+            all.insert(Failure {
+                subject: Subject::Catalog(format!("node {:?}", self.settings.node_name)),
+                message: "this Consul has no checks of type session, so instances stay passing without the sync: remove toConsul.failAfterSeconds".to_owned(),
+            });
+        }
+        all
+    }
+
+    /// Whether Consul has refused the session of the heartbeat check, or dropped it.
+    fn lacks_session_checks(&self) -> bool {
+        let heartbeat = self
+            .registered
+            .as_ref()
+            .and_then(|it| it.heartbeat.as_ref());
+        heartbeat.is_some_and(|(session, _)| session.is_empty())
+            || self.unknown.contains(&OptionalField::SessionName)
+    }
+
+    /// The node as it should be, if this sync may write to it.
+    fn node(&self, registered: &Registered) -> Result<Node, Blocker> {
+        let name = &self.settings.node_name;
+        let Some(node) = &registered.node else {
+            return Ok(Node::new(name).owned_by(&self.owner));
+        };
+        let other = "choose another toConsul.nodeName";
+        let why = match node.owner() {
+            Some(owner) if owner == self.owner => return Ok(node.clone()),
+            None if node.is_of_a_sync() && self.adopts => {
+                return Ok(node.clone().owned_by(&self.owner));
+            }
+            Some(owner) => format!(
+                "belongs to the sync {}: {other}, or deregister the node if that sync is gone for good",
+                excerpt(owner)
+            ),
+            None if node.is_of_a_sync() => format!(
+                "belongs to consul-k8s: if that synced this Kubernetes cluster, stop it and set adoptExisting to true; otherwise {other}"
+            ),
+            None => format!("was not registered by a catalog sync: {other}"),
+        };
+        let message = format!("the node {name:?} in the catalog {why}");
+        Err(Blocker::stalled("NodeConflict", message))
+    }
+
+    /// Computes the instances of one Service again.
+    fn compute(&mut self, key: Key) {
+        let inputs = self.objects.inputs(&self.settings, &key);
+        let (all, failures) = inputs.as_ref().map(instances).unwrap_or_default();
+        match failures.is_empty() {
+            true => self.invalid.remove(&key),
+            false => self.invalid.insert(key.clone(), failures),
+        };
+        let before = self.ids_of.remove(&key).unwrap_or_default();
+        for id in &before {
+            if let Some(claims) = self.wanted.get_mut(id) {
+                claims.retain(|(other, _)| *other != key);
+                if claims.is_empty() {
+                    self.wanted.remove(id);
+                }
+            }
+        }
+        let ids: Vec<Id> = all
+            .iter()
+            .map(|instance| Arc::clone(&instance.id))
+            .collect();
+        for instance in all {
+            let claims = self.wanted.entry(Arc::clone(&instance.id)).or_default();
+            claims.reserve_exact(1);
+            claims.push((key.clone(), Arc::new(instance)));
+            claims.sort_by(|a, b| a.0.cmp(&b.0));
+        }
+        for id in before.iter().chain(&ids).collect::<BTreeSet<_>>() {
+            let claims = self.wanted.get(id).map_or(&[][..], Vec::as_slice);
+            match claims
+                .iter()
+                .any(|claim| claim.1.ports != claims[0].1.ports)
+            {
+                true => self.contested.insert(Arc::clone(id)),
+                false => self.contested.remove(id),
+            };
+            self.refused.remove(id);
+            self.compare(id);
+        }
+        if !ids.is_empty() {
+            self.ids_of.insert(key, ids);
+        }
+    }
+
+    /// Notes whether an instance has to be written or removed.
+    fn compare(&mut self, id: &Id) {
+        self.to_write.remove(id);
+        self.to_remove.remove(id);
+        let Some(registered) = &self.registered else {
+            return;
+        };
+        let is_wanted = self.wanted.contains_key(id);
+        if is_wanted
+            && registered
+                .instances
+                .get(id)
+                .is_some_and(|entry| !entry.is_synced)
+        {
+            let reason = format!("somebody else has registered {id:?} on this node; deregister it");
+            self.refused.insert(Arc::clone(id), reason);
+        }
+        if !self.refused.contains_key(id) && !self.operations(id).is_empty() {
+            let set = if is_wanted {
+                &mut self.to_write
+            } else {
+                &mut self.to_remove
+            };
+            set.insert(Arc::clone(id));
+        }
+    }
+
+    /// The difference for one instance.
+    fn operations(&self, id: &Id) -> Vec<Operation> {
+        let entry = self.registered.as_ref().and_then(|it| it.instances.get(id));
+        let Some((_, instance)) = self.wanted.get(id).and_then(|claims| claims.first()) else {
+            let stale = entry.filter(|entry| entry.is_synced);
+            return Vec::from_iter(stale.map(|_| Operation::Deregister(Arc::clone(id))));
+        };
+        let mut all = Vec::new();
+        let differs = !entry.is_some_and(|entry| entry.matches(instance));
+        if differs {
+            let form = match self.unknown.contains(&OptionalField::Ports) {
+                true => PortForm::Single,
+                false => PortForm::Named,
+            };
+            all.push(Operation::Register(Arc::clone(instance), form));
+        }
+        let checks = entry.map_or(&[][..], |entry| &entry.checks);
+        let check = instance
+            .is_ready
+            .map(|is_ready| (instance.check_id(), is_ready));
+        // A check has a copy of its instance's tags.
+        if check
+            .as_ref()
+            .is_some_and(|check| differs || !checks.contains(check))
+        {
+            all.push(Operation::SetCheck(Arc::clone(instance)));
+        }
+        let wanted_id = check.as_ref().map(|(id, _)| id);
+        let stale = checks.iter().find(|(other, _)| Some(other) != wanted_id);
+        all.extend(stale.map(|(other, _)| Operation::DeleteCheck(Arc::clone(id), other.clone())));
+        all
+    }
+}
+
+/// Changes what is known of the catalog as Consul does for an operation.
+fn apply(registered: &mut Registered, operation: &Operation) {
+    let instances = &mut registered.instances;
+    match operation {
+        Operation::Register(instance, _) => {
+            let mut entry = Entry::of(instance);
+            entry.checks = instances
+                .remove(&instance.id)
+                .map(|old| old.checks)
+                .unwrap_or_default();
+            instances.insert(Arc::clone(&instance.id), entry);
+        }
+        Operation::SetCheck(instance) => {
+            if let Some(entry) = instances.get_mut(&instance.id) {
+                let id = instance.check_id();
+                entry.checks.retain(|(other, _)| *other != id);
+                entry.checks.reserve_exact(1);
+                entry.checks.push((id, instance.is_ready != Some(false)));
+            }
+        }
+        Operation::DeleteCheck(id, check) => {
+            if let Some(entry) = instances.get_mut(id) {
+                entry.checks.retain(|(other, _)| other != check);
+            }
+        }
+        Operation::Deregister(id) => drop(instances.remove(id)),
+        Operation::SetHeartbeat(session) => registered.heartbeat = Some((session.clone(), true)),
+        Operation::DeleteHeartbeat => registered.heartbeat = None,
+        Operation::DeleteNode => *registered = Registered::default(),
+    }
+}

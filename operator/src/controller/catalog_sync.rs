@@ -1,0 +1,178 @@
+//! Runs one task for each `ConsulCatalogSync`. `crate::catalog_sync` makes the decisions.
+//!
+//! A task may end at any moment without harm, so a changed spec simply replaces it.
+
+mod clean_up;
+mod cluster;
+mod connect;
+mod consul;
+mod export;
+mod heartbeat;
+mod import;
+mod metrics;
+mod report;
+mod task;
+mod watch;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use kube::api::ApiResource;
+use kube::runtime::events::Recorder;
+use kube::runtime::{WatchStreamExt as _, watcher};
+use tokio::task::JoinHandle;
+
+use super::consul_objects::wait_until_served;
+use super::{Metrics, ObjectMetadata, objects_in};
+use crate::catalog_sync::access::Policy;
+use crate::catalog_sync::{Blocker, Key, excerpt};
+use crate::crd::ConsulCatalogSync;
+use crate::driver::kube::agents::Reach;
+use crate::driver::kube::client::watch_settings;
+use crate::driver::kube::{Error, Shared};
+use connect::Credentials;
+pub(super) use metrics::SyncMetrics;
+
+/// What all syncs share.
+pub(super) struct Worker {
+    pub(super) shared: Arc<Shared>,
+    pub(super) reach: Reach,
+    pub(super) policy: Policy,
+    pub(super) recorder: Recorder,
+    pub(super) metrics: Arc<Metrics>,
+}
+
+/// The task of one resource.
+struct Running {
+    uid: Option<String>,
+    generation: Option<i64>,
+    is_deleted: bool,
+    /// Outlives the task, because a Secret is often deleted together with its sync.
+    credentials: Arc<Mutex<Option<Credentials>>>,
+    task: JoinHandle<()>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Runs until `shutdown` completes. Nothing is removed then: the next leader goes on.
+pub(super) async fn run(
+    worker: Worker,
+    shutdown: impl Future<Output = ()> + Clone + Send + Sync + 'static,
+) {
+    let worker = Arc::new(worker);
+    let clusters = cluster::run(Arc::clone(&worker), shutdown.clone());
+    let syncs = async {
+        tokio::select! { () = supervise(&worker) => {}, () = shutdown => {} }
+    };
+    tokio::join!(clusters, syncs);
+}
+
+async fn supervise(worker: &Arc<Worker>) {
+    let resource = ApiResource::erase::<ConsulCatalogSync>(&());
+    let namespace = worker.policy.watched_namespace.as_deref();
+    let api = objects_in(namespace, &worker.shared.client, &resource);
+    wait_until_served(&api, &resource.plural).await;
+    let mut events = watcher(api, watch_settings()).default_backoff().boxed();
+    let mut running: BTreeMap<Key, Running> = BTreeMap::new();
+    let mut listed = Vec::new();
+    while let Some(event) = events.next().await {
+        let gone: Vec<Key> = match event {
+            Ok(watcher::Event::Init) => {
+                listed.clear();
+                continue;
+            }
+            Ok(watcher::Event::InitApply(object)) => {
+                listed.push(Key::of(&object));
+                start(worker, &mut running, &object);
+                continue;
+            }
+            Ok(watcher::Event::Apply(object)) => {
+                start(worker, &mut running, &object);
+                continue;
+            }
+            Ok(watcher::Event::InitDone) => {
+                let known = running.keys().cloned();
+                known.filter(|key| !listed.contains(key)).collect()
+            }
+            Ok(watcher::Event::Delete(object)) => vec![Key::of(&object)],
+            Err(error) => {
+                tracing::debug!(%error, "cannot watch the catalog syncs");
+                continue;
+            }
+        };
+        for key in gone {
+            running.remove(&key);
+            worker.metrics.catalog_sync.forget(&key);
+            let worker = Arc::clone(worker);
+            tokio::spawn(async move { cluster::reconcile(&worker, &key).await });
+        }
+    }
+}
+
+/// Starts the task of a resource, unless it runs for this spec.
+fn start(worker: &Arc<Worker>, running: &mut BTreeMap<Key, Running>, object: &ObjectMetadata) {
+    let (key, meta) = (Key::of(object), &object.metadata);
+    let is_deleted = meta.deletion_timestamp.is_some();
+    let same = running.get(&key).filter(|old| old.uid == meta.uid);
+    if same.is_some_and(|old| (old.generation, old.is_deleted) == (meta.generation, is_deleted)) {
+        return;
+    }
+    let credentials = same
+        .map(|old| Arc::clone(&old.credentials))
+        .unwrap_or_default();
+    let task = task::run(Arc::clone(worker), key.clone(), Arc::clone(&credentials));
+    let new = Running {
+        uid: meta.uid.clone(),
+        generation: meta.generation,
+        is_deleted,
+        credentials,
+        task: tokio::spawn(task),
+    };
+    running.insert(key, new);
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Delay before the next attempt, after that many failed in a row.
+fn retry_delay(failures: u32) -> Duration {
+    (Duration::from_millis(100) * 2_u32.pow(failures.min(7))).min(Duration::from_secs(5))
+}
+
+impl From<kube::Error> for Blocker {
+    fn from(error: kube::Error) -> Self {
+        match error {
+            kube::Error::Api(status) if status.code == 403 => {
+                let message = format!(
+                    "the operator lacks a permission: {}. Set catalogSync.enabled=true in its Helm chart, or bind the roles of `operator rbac --catalog-sync`",
+                    excerpt(&status.message)
+                );
+                Blocker::stalled("MissingPermissions", message)
+            }
+            error => {
+                let message = format!(
+                    "a request to the API server failed: {}",
+                    excerpt(&error.to_string())
+                );
+                Blocker::waiting("KubernetesUnavailable", message)
+            }
+        }
+    }
+}
+
+impl From<Error> for Blocker {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Api(error) => (*error).into(),
+            Error::Incomplete(message) => Blocker::stalled("ClusterUnavailable", message),
+            other => Blocker::waiting("ClusterUnavailable", other.to_string()),
+        }
+    }
+}

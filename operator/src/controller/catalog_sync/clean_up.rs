@@ -1,0 +1,129 @@
+//! Removes what a sync has created, when a direction or the whole sync goes.
+
+use k8s_openapi::api::core::v1::Service;
+use kube::api::{DeleteParams, ListParams, Preconditions};
+use kube::{Api, ResourceExt as _};
+
+use super::super::publish;
+use super::connect::SECRET_MISSING;
+use super::consul::{Consul, refusal};
+use super::locked;
+use super::task::Task;
+use crate::catalog_sync::Blocker;
+use crate::catalog_sync::access::label_value;
+use crate::catalog_sync::export::removal;
+use crate::catalog_sync::import::OWNER_LABEL;
+use crate::consul_objects::remains;
+use crate::crd::DeletionPolicy;
+use crate::driver::kube::events::ClusterEvent;
+
+impl Task {
+    /// Cleans up after a deleted resource, and lets it go.
+    pub(super) async fn finalize(&self) -> Result<(), Blocker> {
+        let status = locked(&self.stored).clone();
+        if self.spec.deletion_policy == DeletionPolicy::Retain {
+            // Only the token is left to remove, and that must not keep the resource.
+            let _ = self.leave_consul(None, status.owner).await;
+            return self.set_finalizer(false).await;
+        }
+        let cleaned = async {
+            if let Some(namespace) = &status.service_namespace {
+                self.remove_services(namespace).await?;
+            }
+            self.leave_consul(status.node_name.as_deref(), status.owner.clone())
+                .await
+        };
+        match cleaned.await {
+            Ok(()) => {}
+            // The Secret goes first when a namespace is deleted, and never comes back.
+            Err(blocker) if blocker.reason == SECRET_MISSING => {
+                let note = format!(
+                    "a Secret of spec.external is gone, so the instances stay: deregister the node {:?} in Consul",
+                    status.node_name.unwrap_or_default()
+                );
+                tracing::warn!(sync = %self.key, "{note}");
+                let event = ClusterEvent {
+                    reason: "InstancesLeft",
+                    note,
+                    warning: true,
+                };
+                publish(&self.worker.recorder, &self.reference, &event).await;
+            }
+            Err(blocker) => {
+                let message = format!(
+                    "cannot remove what was synced: {}. To delete the ConsulCatalogSync without that, set its spec.deletionPolicy to Retain",
+                    blocker.message
+                );
+                return Err(Blocker { message, ..blocker });
+            }
+        }
+        self.set_finalizer(false).await
+    }
+
+    /// Removes the instances on a node, and the token. `recorded` is the identity in the status, which
+    /// is there before the first write.
+    async fn leave_consul(
+        &self,
+        node: Option<&str>,
+        recorded: Option<String>,
+    ) -> Result<(), Blocker> {
+        let has_work = match &self.spec.external {
+            Some(_) => node.is_some(),
+            None => remains(self.cluster().await?.as_ref()),
+        };
+        let Some(recorded) = recorded.filter(|_| has_work) else {
+            return Ok(());
+        };
+        // A backup may have brought the status from another Kubernetes cluster. It only counts if
+        // sync was turned off in the operator, which then cannot know better.
+        let owner = match self.owner().await {
+            Err(blocker) if blocker.is_stalled => recorded,
+            other => other?,
+        };
+        let (consul, has_acls) = self.connect_to_clean_up().await?;
+        if let Some(node) = node {
+            self.remove_instances(&consul, node, &owner).await?;
+        }
+        match has_acls {
+            true => self.delete_token(&consul, &owner).await,
+            false => Ok(()),
+        }
+    }
+
+    pub(super) async fn remove_instances(
+        &self,
+        consul: &Consul,
+        node: &str,
+        owner: &str,
+    ) -> Result<(), Blocker> {
+        let registered = consul.read_node(node).await?;
+        for transaction in removal(&registered, owner) {
+            self.worker.shared.check_leadership()?;
+            if let Some(reason) = consul.transact(&transaction).await?.first_error() {
+                return Err(refusal(reason));
+            }
+        }
+        tracing::info!(sync = %self.key, node, "removed the instances from the catalog");
+        Ok(())
+    }
+
+    /// Kubernetes deletes the EndpointSlices with their Services.
+    pub(super) async fn remove_services(&self, namespace: &str) -> Result<(), Blocker> {
+        let api: Api<Service> = Api::namespaced(self.client(), namespace);
+        let own =
+            ListParams::default().labels(&format!("{OWNER_LABEL}={}", label_value(&self.key)));
+        for service in api.list(&own).await? {
+            let params = DeleteParams::default().preconditions(Preconditions {
+                uid: service.uid(),
+                resource_version: service.resource_version(),
+            });
+            self.worker.shared.check_leadership()?;
+            match api.delete(&service.name_any(), &params).await {
+                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                other => drop(other?),
+            }
+        }
+        tracing::info!(sync = %self.key, namespace, "removed the Services");
+        Ok(())
+    }
+}

@@ -1,0 +1,302 @@
+//! Finds the agent and the token of a sync.
+
+use std::sync::Arc;
+
+use agent_client::tls::ClientTls;
+use agent_client::{Address, Client};
+use http::Method;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use serde_json::{Value, json};
+
+use super::consul::Consul;
+use super::locked;
+use super::task::Task;
+use crate::backup::{data_copy, initial_restore, not_serving};
+use crate::catalog_sync::Blocker;
+use crate::catalog_sync::access::{AclNames, acl_rules};
+use crate::crd::{ConsulCluster, DEFAULT_DOMAIN, ExternalCluster, TOKEN_KEY};
+use crate::driver::kube::agents::{AgentCredentials, Reach, Target};
+use crate::driver::kube::find_server;
+
+/// Reason while a Secret of `spec.external` cannot be used.
+pub(super) const SECRET_MISSING: &str = "SecretMissing";
+
+/// What the Secrets of an external cluster held.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Credentials {
+    token: Option<String>,
+    authorities: Option<String>,
+}
+
+impl Task {
+    /// A client with the sync's own token. For a ConsulCluster, the token is created if it is missing.
+    pub(super) async fn connect(&self, owner: &str) -> Result<Consul, Blocker> {
+        if let Some(external) = &self.spec.external {
+            return connect_external(external, &self.read_credentials(external).await?);
+        }
+        let (cluster, mut server) = self.server().await?;
+        if server.credentials.management.is_some() {
+            let admin = self.client_of(server.clone())?;
+            let token = self.token(&admin, owner, &cluster.spec.datacenter).await?;
+            server.credentials = Arc::new(AgentCredentials {
+                https: server.credentials.https.clone(),
+                management: Some(token),
+                recovery: None,
+            });
+        }
+        self.client_of(server)
+    }
+
+    /// A client that may remove what the sync has registered under any former spec, and whether it
+    /// has the management token of a ConsulCluster.
+    pub(super) async fn connect_to_clean_up(&self) -> Result<(Consul, bool), Blocker> {
+        let Some(external) = &self.spec.external else {
+            let (_, server) = self.server().await?;
+            let has_acls = server.credentials.management.is_some();
+            return Ok((self.client_of(server)?, has_acls));
+        };
+        // The address may have changed since the namespace was last trusted.
+        self.worker.policy.permit(&self.key.namespace, &self.spec)?;
+        let credentials = match self.read_credentials(external).await {
+            Err(blocker) if blocker.reason == SECRET_MISSING => {
+                locked(&self.credentials).clone().ok_or(blocker)?
+            }
+            other => other?,
+        };
+        Ok((connect_external(external, &credentials)?, false))
+    }
+
+    /// Checks that the cluster may still be written to.
+    pub(super) async fn check_cluster(&self) -> Result<(), Blocker> {
+        match &self.spec.external {
+            Some(_) => Ok(()),
+            None => self.serving_cluster().await.map(drop),
+        }
+    }
+
+    /// The domain of Consul's DNS.
+    pub(super) async fn domain(&self) -> Result<String, Blocker> {
+        match &self.spec.external {
+            Some(external) => Ok(external
+                .domain
+                .as_deref()
+                .unwrap_or(DEFAULT_DOMAIN)
+                .to_owned()),
+            None => Ok(self.serving_cluster().await?.spec.domain),
+        }
+    }
+
+    /// The ConsulCluster of `spec.cluster`, if it exists.
+    pub(super) async fn cluster(&self) -> Result<Option<ConsulCluster>, Blocker> {
+        let api: Api<ConsulCluster> = Api::namespaced(self.client(), &self.key.namespace);
+        Ok(api
+            .get_opt(self.spec.cluster.as_deref().unwrap_or_default())
+            .await?)
+    }
+
+    async fn serving_cluster(&self) -> Result<ConsulCluster, Blocker> {
+        let name = self.spec.cluster.as_deref().unwrap_or_default();
+        let cluster = self.cluster().await?;
+        let why = not_serving(name, cluster.as_ref());
+        let (Some(cluster), None) = (cluster, &why) else {
+            let (reason, message) = why.unwrap_or_default();
+            return Err(Blocker::waiting(reason, message));
+        };
+        let (reason, what) = if cluster.spec.paused {
+            ("ClusterPaused", "is paused: spec.paused is true there")
+        } else if initial_restore::is_open(&cluster) {
+            ("ClusterRestoring", "is being restored from a snapshot")
+        } else if data_copy::is_open(&cluster) {
+            (
+                "ClusterCopying",
+                "does not have all data of another cluster yet",
+            )
+        } else {
+            return Ok(cluster);
+        };
+        Err(Blocker::waiting(
+            reason,
+            format!("the cluster \"{name}\" {what}"),
+        ))
+    }
+
+    async fn server(&self) -> Result<(ConsulCluster, Target), Blocker> {
+        let cluster = self.serving_cluster().await?;
+        let server = find_server(&self.client(), &self.key.namespace, &cluster).await?;
+        Ok((cluster, server))
+    }
+
+    fn client_of(&self, server: Target) -> Result<Consul, Blocker> {
+        if self.worker.reach == Reach::Proxy {
+            return Ok(Consul::Proxy(self.client(), server));
+        }
+        let credentials = &server.credentials;
+        let client = || {
+            let mut client =
+                Client::new(&Address::host_and_port(&server.address, credentials.port()))?;
+            if let Some((authorities, name)) = &credentials.https {
+                client = client.with_authorities(authorities, name)?;
+            }
+            match &credentials.management {
+                Some(token) => client.with_token(token),
+                None => Ok(client),
+            }
+        };
+        let client = client().map_err(|e| Blocker::waiting("ClusterUnavailable", e.to_string()));
+        client.map(Consul::Direct)
+    }
+
+    /// The secret ID of the sync's token. It stays in Consul and in memory: no Secret holds it.
+    async fn token(
+        &self,
+        admin: &Consul,
+        owner: &str,
+        datacenter: &str,
+    ) -> Result<String, Blocker> {
+        // Both directions connect at the same time.
+        let _only_one = self.token_lock.lock().await;
+        let names = AclNames::of(owner);
+        let description = format!("Catalog sync {}, managed by the operator", self.key);
+        let policy = json!({
+            "Name": names.policy, "Description": description,
+            "Rules": acl_rules(&self.spec), "Datacenters": [datacenter],
+        });
+        let policy: Value = match find_policy(admin, &names).await? {
+            Some(found) if found["Rules"] == policy["Rules"] => found,
+            found => {
+                let id = found.as_ref().and_then(|found| found["ID"].as_str());
+                let path = id.map_or("/v1/acl/policy".to_owned(), |id| {
+                    format!("/v1/acl/policy/{id}")
+                });
+                self.worker.shared.check_leadership()?;
+                admin.put(&path, &policy).await?.json()?
+            }
+        };
+        let token: Value = match find_token(admin, &names).await? {
+            Some(found) if found["Policies"][0]["ID"] == policy["ID"] => found,
+            found => {
+                let path = match found {
+                    Some(_) => format!("/v1/acl/token/{}", names.accessor_id),
+                    None => "/v1/acl/token".to_owned(),
+                };
+                let token = json!({
+                    "AccessorID": names.accessor_id, "Description": description,
+                    "Policies": [{"ID": policy["ID"]}],
+                });
+                self.worker.shared.check_leadership()?;
+                admin.put(&path, &token).await?.json()?
+            }
+        };
+        Ok(token["SecretID"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Deletes the token and the policy of the sync.
+    pub(super) async fn delete_token(&self, admin: &Consul, owner: &str) -> Result<(), Blocker> {
+        let names = AclNames::of(owner);
+        let token = find_token(admin, &names).await?;
+        let token = token.map(|_| format!("/v1/acl/token/{}", names.accessor_id));
+        let policy = find_policy(admin, &names).await?;
+        let policy =
+            policy.and_then(|found| Some(format!("/v1/acl/policy/{}", found["ID"].as_str()?)));
+        for path in [token, policy].into_iter().flatten() {
+            self.worker.shared.check_leadership()?;
+            admin
+                .send(Method::DELETE, &path, String::new())
+                .await?
+                .success()?;
+        }
+        Ok(())
+    }
+
+    async fn read_credentials(&self, external: &ExternalCluster) -> Result<Credentials, Blocker> {
+        let credentials = Credentials {
+            token: self
+                .secret("tokenSecret", external.token_secret.as_deref(), TOKEN_KEY)
+                .await?,
+            authorities: self
+                .secret("caSecret", external.ca_secret.as_deref(), "ca.crt")
+                .await?,
+        };
+        *locked(&self.credentials) = Some(credentials.clone());
+        Ok(credentials)
+    }
+
+    async fn secret(
+        &self,
+        field: &str,
+        name: Option<&str>,
+        key: &str,
+    ) -> Result<Option<String>, Blocker> {
+        let Some(name) = name else { return Ok(None) };
+        let api: Api<Secret> = Api::namespaced(self.client(), &self.key.namespace);
+        let value = api
+            .get_opt(name)
+            .await?
+            .and_then(|secret| secret.data?.remove(key));
+        let value = value.ok_or_else(|| {
+            let message = format!(
+                "external.{field}: create the Secret {name} in this namespace, with the key {key}"
+            );
+            Blocker::stalled(SECRET_MISSING, message)
+        })?;
+        Ok(Some(String::from_utf8_lossy(&value.0).trim().to_owned()))
+    }
+}
+
+fn connect_external(
+    external: &ExternalCluster,
+    credentials: &Credentials,
+) -> Result<Consul, Blocker> {
+    let invalid = |field: &'static str| {
+        move |error: agent_client::Error| {
+            Blocker::stalled("InvalidSpec", format!("external.{field}: {error}"))
+        }
+    };
+    let mut client =
+        Client::new(external.address.trim_end_matches('/')).map_err(invalid("address"))?;
+    let server_name = external.tls_server_name.clone();
+    if let Some(authorities) = &credentials.authorities {
+        let name = server_name.unwrap_or_else(|| host(&external.address));
+        client = client
+            .with_authorities(authorities, &name)
+            .map_err(invalid("caSecret"))?;
+    } else if server_name.is_some() {
+        let settings = ClientTls {
+            server_name,
+            ..ClientTls::default()
+        };
+        client = client
+            .with_tls(&settings, true)
+            .map_err(invalid("tlsServerName"))?;
+    }
+    if let Some(token) = &credentials.token {
+        client = client.with_token(token).map_err(invalid("tokenSecret"))?;
+    }
+    Ok(Consul::Direct(client))
+}
+
+fn host(url: &str) -> String {
+    let uri = url.parse::<http::Uri>().unwrap_or_default();
+    uri.host()
+        .unwrap_or_default()
+        .trim_matches(['[', ']'])
+        .to_owned()
+}
+
+async fn find_policy(admin: &Consul, names: &AclNames) -> Result<Option<Value>, Blocker> {
+    find(admin, &format!("/v1/acl/policy/name/{}", names.policy)).await
+}
+
+async fn find_token(admin: &Consul, names: &AclNames) -> Result<Option<Value>, Blocker> {
+    find(admin, &format!("/v1/acl/token/{}", names.accessor_id)).await
+}
+
+/// None if the ACL object does not exist, for which Consul has two statuses.
+async fn find(admin: &Consul, path: &str) -> Result<Option<Value>, Blocker> {
+    let reply = admin.send(Method::GET, path, String::new()).await?;
+    match reply.status.as_u16() {
+        403 | 404 => Ok(None),
+        _ => reply.success()?.json(),
+    }
+}

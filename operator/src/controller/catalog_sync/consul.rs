@@ -1,0 +1,203 @@
+//! Requests of a sync to one agent.
+
+use std::time::Duration;
+
+use agent_types::percent;
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use serde::de::DeserializeOwned;
+
+use crate::catalog_sync::catalog::{Outcome, Registered, Transaction};
+use crate::catalog_sync::{Blocker, excerpt};
+use crate::driver::kube::agents::{Target, proxy_request};
+
+/// Time limit for a write. By default, agents wait up to 7 s for a leader.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
+/// Time limit for a read, which may be large, or block for [`WAIT`].
+const READ_TIME_MAX: Duration = Duration::from_secs(30);
+/// Limit for a response, as that of the client: about 300,000 instances.
+const BODY_BYTES_MAX: usize = 256 << 20;
+/// Longest wait of a blocking query.
+const WAIT: &str = "20s";
+
+/// A client of one agent, with a token.
+pub(super) enum Consul {
+    Direct(agent_client::Client),
+    /// Through the API server's pod proxy.
+    Proxy(kube::Client, Target),
+}
+
+/// A response with any status.
+pub(super) struct Reply {
+    pub(super) status: StatusCode,
+    /// `X-Consul-Index`, or 0.
+    pub(super) index: u64,
+    pub(super) body: Bytes,
+}
+
+/// A name as a part of a path or query.
+pub(super) fn escaped(name: &str) -> String {
+    percent::encode(name, percent::COMPONENT).to_string()
+}
+
+/// What Consul's refusal means for the sync.
+pub(super) fn refusal(text: &str) -> Blocker {
+    let text = excerpt(text);
+    match text.contains("Permission denied") || text.contains("ACL not found") {
+        true => Blocker::stalled(
+            "TokenRefused",
+            format!(
+                "Consul refused the token: {text}. With external, put a token with the rules of docs/catalog-sync.md into tokenSecret"
+            ),
+        ),
+        false => Blocker::waiting(
+            "ConsulUnavailable",
+            format!("a request to Consul failed: {text}"),
+        ),
+    }
+}
+
+async fn within<T>(
+    limit: Duration,
+    request: impl Future<Output = Result<T, String>>,
+) -> Result<T, Blocker> {
+    let result = tokio::time::timeout(limit, request).await;
+    let result =
+        result.unwrap_or_else(|_| Err(format!("no response within {} s", limit.as_secs())));
+    result.map_err(|text| refusal(&text))
+}
+
+fn unreadable(error: &serde_json::Error) -> Blocker {
+    // Without the parser's message, which quotes whatever answered at that address.
+    let (line, column) = (error.line(), error.column());
+    refusal(&format!(
+        "the response is not that of a Consul agent (line {line}, column {column})"
+    ))
+}
+
+impl Reply {
+    pub(super) fn success(self) -> Result<Self, Blocker> {
+        if self.status.is_success() {
+            return Ok(self);
+        }
+        let text = String::from_utf8_lossy(&self.body);
+        Err(refusal(&format!("{} {text}", self.status.as_u16())))
+    }
+
+    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, Blocker> {
+        serde_json::from_slice(&self.body).map_err(|error| unreadable(&error))
+    }
+}
+
+impl Consul {
+    pub(super) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: String,
+    ) -> Result<Reply, Blocker> {
+        let limit = if method == Method::GET {
+            READ_TIME_MAX
+        } else {
+            WRITE_TIME_MAX
+        };
+        within(limit, self.exchange(method, path, body)).await
+    }
+
+    async fn exchange(&self, method: Method, path: &str, body: String) -> Result<Reply, String> {
+        let (status, headers, body) = match self {
+            Self::Direct(client) => {
+                let response = client.request(method, path, body.into()).await;
+                let response = response.map_err(|e| e.to_string())?;
+                (response.status, response.headers, response.body)
+            }
+            Self::Proxy(client, target) => {
+                let request =
+                    proxy_request(target, method, path, body).map_err(|e| e.to_string())?;
+                let response = client.send(request.map(kube::client::Body::from)).await;
+                let (head, body) = response.map_err(|e| e.to_string())?.into_parts();
+                let body = body.collect_bytes().await.map_err(|e| e.to_string())?;
+                (head.status, head.headers, body)
+            }
+        };
+        let index = headers.get("x-consul-index");
+        let index = index.and_then(|value| value.to_str().ok()?.parse().ok());
+        Ok(Reply {
+            status,
+            index: index.unwrap_or(0),
+            body,
+        })
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Result<Reply, Blocker> {
+        self.send(Method::GET, path, String::new()).await?.success()
+    }
+
+    pub(super) async fn put(&self, path: &str, body: &serde_json::Value) -> Result<Reply, Blocker> {
+        self.send(Method::PUT, path, body.to_string())
+            .await?
+            .success()
+    }
+
+    /// A blocking query. Index 0 does not block.
+    pub(super) async fn get_after(&self, path: &str, index: u64) -> Result<Reply, Blocker> {
+        self.get(&format!("{path}?index={index}&wait={WAIT}")).await
+    }
+
+    pub(super) async fn transact(&self, transaction: &Transaction) -> Result<Outcome, Blocker> {
+        let reply = self
+            .send(Method::PUT, "/v1/txn", transaction.body())
+            .await?;
+        if reply.status == StatusCode::BAD_REQUEST
+            && let Some(outcome) = Outcome::of_unknown_field(&String::from_utf8_lossy(&reply.body))
+        {
+            return Ok(outcome);
+        }
+        match reply.status {
+            StatusCode::CONFLICT => reply.json(),
+            _ => reply.success()?.json(),
+        }
+    }
+
+    /// Everything on a node.
+    pub(super) async fn read_node(&self, node: &str) -> Result<Registered, Blocker> {
+        let node = escaped(node);
+        // One response at a time is in memory.
+        let registered =
+            Registered::read(&self.get_large(&format!("/v1/catalog/node/{node}")).await?);
+        let checks = self.get_large(&format!("/v1/health/node/{node}")).await?;
+        let registered = registered.and_then(|it| it.with_checks(&checks));
+        registered.map_err(|error| unreadable(&error))
+    }
+
+    /// The body of a response of many megabytes. [`Consul::get`] would hold it twice for a moment.
+    async fn get_large(&self, path: &str) -> Result<Bytes, Blocker> {
+        let Self::Direct(client) = self else {
+            return Ok(self.get(path).await?.body);
+        };
+        let read = async {
+            let mut stream = client.stream(path).await.map_err(|e| e.to_string())?;
+            let mut body = Vec::new();
+            while let Some(chunk) = stream.chunk().await.map_err(|e| e.to_string())? {
+                if body.len() + chunk.len() > BODY_BYTES_MAX {
+                    return Err(format!("a response has more than {BODY_BYTES_MAX} bytes"));
+                }
+                body.extend_from_slice(&chunk);
+            }
+            Ok(body.into())
+        };
+        within(READ_TIME_MAX, read).await
+    }
+
+    /// The indexes of the services and of the checks of a node, without the content.
+    pub(super) async fn node_indexes(&self, node: &str) -> Result<[u64; 2], Blocker> {
+        let node = escaped(node);
+        let nothing = |field: &str| escaped(&format!("{field} == \"\""));
+        let services = format!("/v1/catalog/node/{node}?filter={}", nothing("ID"));
+        let checks = format!("/v1/health/node/{node}?filter={}", nothing("CheckID"));
+        Ok([
+            self.get(&services).await?.index,
+            self.get(&checks).await?.index,
+        ])
+    }
+}

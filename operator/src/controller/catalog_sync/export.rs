@@ -1,0 +1,203 @@
+//! Drives the sync from Kubernetes to the catalog.
+
+use std::convert::Infallible;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use k8s_openapi::NamespaceResourceScope;
+use kube::{Api, Resource, ResourceExt as _};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::consul::{Consul, refusal};
+use super::heartbeat::Heartbeat;
+use super::report::Meter;
+use super::task::Task;
+use super::watch::follow;
+use super::{locked, retry_delay};
+use crate::catalog_sync::Blocker;
+use crate::catalog_sync::access::{only_namespace, reads_namespace};
+use crate::catalog_sync::catalog::Transaction;
+use crate::catalog_sync::export::{Objects, Planner, Step};
+use crate::catalog_sync::sources::{Node, Routes, Service, Slice};
+use crate::crd::{IngressAddress, ToConsul};
+
+/// Between two checks whether somebody else has changed the node, for example by a restore. A blocking
+/// query would return all instances after each of the sync's own writes.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
+
+struct Export<'a> {
+    task: &'a Task,
+    settings: &'a ToConsul,
+    meter: &'a Meter,
+    planner: Mutex<Planner>,
+    changed: Notify,
+}
+
+/// Runs for ever.
+pub(super) async fn run(task: &Task, settings: &ToConsul, owner: &str, meter: &Meter) {
+    let planner = Planner::new(settings.clone(), owner.to_owned(), task.spec.adopt_existing);
+    let export = Export {
+        task,
+        settings,
+        meter,
+        planner: Mutex::new(planner),
+        changed: Notify::new(),
+    };
+    let writes = async {
+        let mut failures = 0;
+        loop {
+            let attempt = async {
+                export
+                    .write(&task.connect(owner).await?, &mut failures)
+                    .await
+            };
+            let Err(blocker) = attempt.await;
+            locked(&export.planner).forget_catalog();
+            meter.set_blocker("Consul", Some(blocker));
+            tokio::time::sleep(retry_delay(failures)).await;
+            failures += 1;
+        }
+    };
+    tokio::join!(export.watch(), writes);
+}
+
+impl Export<'_> {
+    async fn watch(&self) {
+        let (settings, meter) = (self.settings, self.meter);
+        let services = follow(
+            self.api(),
+            "",
+            meter,
+            |object| Service::read(settings, self.selected(object)?),
+            |change| self.update(|objects| objects.services(change)),
+        );
+        let slices = follow(
+            self.api(),
+            "",
+            meter,
+            |object| Slice::read(self.selected(object)?),
+            |change| self.update(|objects| objects.slices(change)),
+        );
+        let nodes = follow(
+            Api::all(self.task.client()),
+            "",
+            meter,
+            Node::read,
+            |change| {
+                self.update(|objects| objects.nodes(change));
+            },
+        );
+        let ingresses = async {
+            if settings.ingress != IngressAddress::Disabled {
+                let read = |object| Routes::read(self.selected(object)?);
+                let sink = |change| self.update(|objects| objects.ingresses(change));
+                follow(self.api(), "", meter, read, sink).await;
+            }
+        };
+        tokio::join!(services, slices, nodes, ingresses);
+    }
+
+    fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(&self) -> Api<K> {
+        match only_namespace(self.settings, &self.task.key.namespace) {
+            Some(namespace) => Api::namespaced(self.task.client(), namespace),
+            None => Api::all(self.task.client()),
+        }
+    }
+
+    /// The object, if the sync reads its namespace.
+    fn selected<K: Resource>(&self, object: K) -> Option<K> {
+        reads_namespace(
+            self.settings,
+            &self.task.key.namespace,
+            &object.namespace()?,
+        )
+        .then_some(object)
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Objects)) {
+        change(&mut locked(&self.planner).objects);
+        self.changed.notify_one();
+    }
+
+    /// Carries out the planner's steps until something is in the way. Changes that arrive during one
+    /// transaction share the next.
+    async fn write(&self, consul: &Consul, failures: &mut u32) -> Result<Infallible, Blocker> {
+        let node = &self.settings.node_name;
+        let mut heartbeat = self
+            .settings
+            .fail_after_seconds
+            .map(|seconds| Heartbeat::new(node, seconds));
+        let (mut indexes, mut verify_at) = ([0; 2], Instant::now() + VERIFY_INTERVAL);
+        loop {
+            if Instant::now() >= verify_at {
+                self.task.check_cluster().await?;
+                let is_unchanged = consul.node_indexes(node).await? == indexes;
+                verify_at = Instant::now() + VERIFY_INTERVAL;
+                match is_unchanged {
+                    true => locked(&self.planner).retry_refused(),
+                    false => locked(&self.planner).forget_catalog(),
+                }
+            }
+            let step = locked(&self.planner).step();
+            if step != Step::Done {
+                self.meter.fall_behind();
+            }
+            let mut wake_at = verify_at;
+            match step {
+                Step::AwaitLists => {}
+                Step::Blocked(blocker) => return Err(blocker),
+                Step::ReadCatalog => {
+                    indexes = consul.node_indexes(node).await?;
+                    let registered = consul.read_node(node).await?;
+                    locked(&self.planner).observe(registered);
+                    continue;
+                }
+                Step::Write(transaction) => {
+                    self.transact(consul, transaction).await?;
+                    self.meter.set_blocker("Consul", None);
+                    if let Some(heartbeat) = &mut heartbeat {
+                        heartbeat.renew(consul).await?;
+                    }
+                    continue;
+                }
+                Step::Done => {
+                    if let Some(heartbeat) = &mut heartbeat {
+                        self.beat(consul, heartbeat).await?;
+                        wake_at = wake_at.min(heartbeat.due);
+                    }
+                    *failures = 0;
+                    let planner = locked(&self.planner);
+                    self.meter.set_blocker("Consul", None);
+                    self.meter
+                        .catch_up(planner.instance_count(), planner.failures());
+                }
+            }
+            let _ = timeout_at(wake_at, self.changed.notified()).await;
+        }
+    }
+
+    /// Keeps the node healthy. Only a sync that is up to date may begin a session.
+    async fn beat(&self, consul: &Consul, heartbeat: &mut Heartbeat) -> Result<(), Blocker> {
+        self.task.worker.shared.check_leadership()?;
+        if !heartbeat.renew(consul).await? {
+            heartbeat.begin(consul).await?;
+        }
+        let transaction = locked(&self.planner).heartbeat(&heartbeat.name);
+        match transaction {
+            Some(transaction) => self.transact(consul, transaction).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn transact(&self, consul: &Consul, transaction: Transaction) -> Result<(), Blocker> {
+        self.task.worker.shared.check_leadership()?;
+        self.meter.writes.inc();
+        let outcome = consul.transact(&transaction).await?;
+        if outcome.first_error().is_some() {
+            self.meter.errors.inc();
+        }
+        let recorded = locked(&self.planner).record(transaction, outcome);
+        recorded.map_err(|reason| refusal(&reason))
+    }
+}

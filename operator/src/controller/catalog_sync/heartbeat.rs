@@ -1,0 +1,73 @@
+//! The session whose end turns the instances of a sync critical.
+//!
+//! The node has no agent that could run a TTL check. A check of type `session` fails on the servers when
+//! its session expires, and a renewal is no write.
+
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::consul::{Consul, escaped};
+use crate::catalog_sync::Blocker;
+
+/// The session of one node.
+pub(super) struct Heartbeat {
+    node: String,
+    /// It has the TTL, so that the end of a session with a former one fails no check.
+    pub(super) name: String,
+    ttl: Duration,
+    /// None until a live session is known.
+    id: Option<String>,
+    /// When the next renewal is due.
+    pub(super) due: Instant,
+}
+
+impl Heartbeat {
+    pub(super) fn new(node: &str, fail_after_seconds: i32) -> Self {
+        // Consul ends a session after twice its TTL.
+        let ttl = Duration::from_secs(u64::from(fail_after_seconds.unsigned_abs() / 2));
+        Self {
+            node: node.to_owned(),
+            name: format!("catalog-sync-{}s", ttl.as_secs()),
+            ttl,
+            id: None,
+            due: Instant::now(),
+        }
+    }
+
+    /// Renews the session if that is due. Returns whether there is a live one.
+    pub(super) async fn renew(&mut self, consul: &Consul) -> Result<bool, Blocker> {
+        if let Some(id) = self.id.as_ref().filter(|_| Instant::now() >= self.due) {
+            let path = format!("/v1/session/renew/{}", escaped(id));
+            let reply = consul.send(Method::PUT, &path, String::new()).await?;
+            if reply.status == StatusCode::NOT_FOUND {
+                self.id = None;
+            } else {
+                reply.success()?;
+                self.due = Instant::now() + self.ttl / 4;
+            }
+        }
+        Ok(self.id.is_some())
+    }
+
+    /// Takes over the session of a former operator, or creates one, which makes the instances pass again.
+    pub(super) async fn begin(&mut self, consul: &Consul) -> Result<(), Blocker> {
+        let sessions = consul
+            .get(&format!("/v1/session/node/{}", escaped(&self.node)))
+            .await?;
+        let mut sessions = sessions.json::<Option<Vec<Value>>>()?.into_iter().flatten();
+        let session = match sessions.find(|session| session["Name"] == *self.name) {
+            Some(session) => session,
+            None => {
+                let ttl = format!("{}s", self.ttl.as_secs());
+                let session = json!({"Name": self.name, "Node": self.node, "TTL": ttl, "NodeChecks": [], "Checks": []});
+                consul.put("/v1/session/create", &session).await?.json()?
+            }
+        };
+        self.id = Some(session["ID"].as_str().unwrap_or_default().to_owned());
+        self.due = Instant::now();
+        Ok(())
+    }
+}

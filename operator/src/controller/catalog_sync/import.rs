@@ -1,0 +1,268 @@
+//! Drives the sync from the catalog to Kubernetes.
+
+mod catalog;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fmt::Debug;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use k8s_openapi::NamespaceResourceScope;
+use kube::api::{DeleteParams, Patch, Preconditions};
+use kube::{Api, Resource};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::report::Meter;
+use super::task::Task;
+use super::watch::follow;
+use super::{locked, retry_delay};
+use crate::catalog_sync::access::label_value;
+use crate::catalog_sync::import::{
+    CatalogService, LiveService, LiveSlice, OWNER_LABEL, ObjectKind, Plan, Planner, Verb, Write,
+};
+use crate::catalog_sync::{Blocker, Change, Failure, Key, Subject, excerpt};
+use crate::driver::kube::{patch_params, post_params};
+use catalog::Catalog;
+
+/// Between two attempts to write what the API server has refused, and two checks of the cluster.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// Writes after which the sync plans again, so that they follow a recent state of the catalog.
+const WRITES_PER_PLAN: usize = 64;
+
+struct Import<'a> {
+    task: &'a Task,
+    meter: &'a Meter,
+    planner: Planner,
+    /// Each is None while its list is incomplete.
+    catalog: Mutex<Option<BTreeMap<String, CatalogService>>>,
+    services: Mutex<Option<BTreeMap<Key, LiveService>>>,
+    slices: Mutex<Option<BTreeMap<Key, LiveSlice>>>,
+    changed: Notify,
+}
+
+/// Runs for ever.
+pub(super) async fn run(task: &Task, owner: &str, meter: &Meter) {
+    let mut failures = 0;
+    let domain = loop {
+        match task.domain().await {
+            Ok(domain) => break domain,
+            Err(blocker) => meter.set_blocker("Consul", Some(blocker)),
+        }
+        failures += 1;
+        tokio::time::sleep(retry_delay(failures)).await;
+    };
+    let Some(planner) = Planner::new(&task.key, &task.spec, &domain) else {
+        return;
+    };
+    let import = Import {
+        task,
+        meter,
+        planner,
+        catalog: Mutex::default(),
+        services: Mutex::default(),
+        slices: Mutex::default(),
+        changed: Notify::new(),
+    };
+    let own = format!("{OWNER_LABEL}={}", label_value(&task.key));
+    let services = follow(
+        import.api(),
+        "",
+        meter,
+        |it| Some(LiveService::read(&it)),
+        |change| {
+            import.update(&import.services, change);
+        },
+    );
+    let slices = follow(
+        import.api(),
+        &own,
+        meter,
+        |it| Some(LiveSlice::read(&it)),
+        |change| {
+            import.update(&import.slices, change);
+        },
+    );
+    let catalog = async {
+        let mut failures = 0;
+        loop {
+            let Err(blocker) = import.read_catalog(owner, &mut failures).await;
+            *locked(&import.catalog) = None;
+            meter.set_blocker("Consul", Some(blocker));
+            tokio::time::sleep(retry_delay(failures)).await;
+            failures += 1;
+        }
+    };
+    tokio::join!(services, slices, catalog, import.write());
+}
+
+impl Import<'_> {
+    fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(&self) -> Api<K> {
+        Api::namespaced(self.task.client(), self.planner.namespace())
+    }
+
+    fn update<T>(&self, table: &Mutex<Option<BTreeMap<Key, T>>>, change: Change<T>) {
+        let mut table = locked(table);
+        match (change, table.as_mut()) {
+            (Change::Listed(rows), _) => *table = Some(rows),
+            (Change::Lost, _) => *table = None,
+            (Change::Set(key, Some(row)), Some(rows)) => drop(rows.insert(key, row)),
+            (Change::Set(key, None), Some(rows)) => drop(rows.remove(&key)),
+            (Change::Set(..), None) => {}
+        }
+        self.changed.notify_one();
+    }
+
+    async fn read_catalog(&self, owner: &str, failures: &mut u32) -> Result<Infallible, Blocker> {
+        let consul = self.task.connect(owner).await?;
+        let (mut catalog, mut checked) = (Catalog::default(), Instant::now());
+        loop {
+            catalog.advance(&consul, &self.planner).await?;
+            if checked.elapsed() >= RETRY_INTERVAL {
+                self.task.check_cluster().await?;
+                checked = Instant::now();
+            }
+            *failures = 0;
+            self.meter.set_blocker("Consul", None);
+            let mut shared = locked(&self.catalog);
+            if shared.as_ref() != Some(&catalog.services) {
+                *shared = Some(catalog.services.clone());
+                self.changed.notify_one();
+            }
+        }
+    }
+
+    /// None while a list is incomplete.
+    fn plan(&self) -> Option<Plan> {
+        let (catalog, services, slices) = (
+            locked(&self.catalog),
+            locked(&self.services),
+            locked(&self.slices),
+        );
+        Some(
+            self.planner
+                .plan(catalog.as_ref()?, services.as_ref()?, slices.as_ref()?),
+        )
+    }
+
+    /// Carries out plans, for ever.
+    async fn write(&self) {
+        // Names of Services, with the reason of the API server.
+        let mut refused: BTreeMap<String, String> = BTreeMap::new();
+        let (mut retry_at, mut failures) = (Instant::now(), 0);
+        loop {
+            if Instant::now() >= retry_at {
+                refused.clear();
+                retry_at = Instant::now() + RETRY_INTERVAL;
+            }
+            let Some(mut plan) = self.plan() else {
+                self.meter.fall_behind();
+                self.changed.notified().await;
+                continue;
+            };
+            refused.retain(|name, _| plan.writes.iter().any(|write| write.service == *name));
+            plan.writes
+                .retain(|write| !refused.contains_key(&write.service));
+            if plan.writes.is_empty() {
+                plan.failures
+                    .extend(refused.iter().map(|(name, reason)| Failure {
+                        subject: Subject::Catalog(format!("service {name:?}")),
+                        message: format!("the API server refused it: {reason}"),
+                    }));
+                self.meter.set_blocker("writes", None);
+                self.meter.catch_up(plan.services, plan.failures);
+                let _ = timeout_at(retry_at, self.changed.notified()).await;
+                continue;
+            }
+            self.meter.fall_behind();
+            let mut is_outdated = false;
+            for write in plan.writes.iter().take(WRITES_PER_PLAN) {
+                match self.carry_out(write).await {
+                    Ok(()) => {}
+                    // The watch brings the newer version. If it never does, the name is somebody else's.
+                    Err(kube::Error::Api(status)) if status.code == 409 && failures < 4 => {
+                        is_outdated = true
+                    }
+                    Err(kube::Error::Api(status)) if !matches!(status.code, 401 | 429 | 502..) => {
+                        self.meter.errors.inc();
+                        refused.insert(write.service.clone(), excerpt(&status.message));
+                    }
+                    Err(error) => {
+                        self.meter.set_blocker("writes", Some(error.into()));
+                        is_outdated = true;
+                        break;
+                    }
+                }
+            }
+            failures = if is_outdated { failures + 1 } else { 0 };
+            if is_outdated {
+                tokio::time::sleep(retry_delay(failures - 1)).await;
+            }
+        }
+    }
+
+    /// Sends one request. Its result counts at once, or the next plan would repeat it.
+    async fn carry_out(&self, write: &Write) -> Result<(), kube::Error> {
+        let leads = self.task.worker.shared.check_leadership();
+        leads.map_err(|error| kube::Error::Service(error.to_string().into()))?;
+        self.meter.writes.inc();
+        match write.kind {
+            ObjectKind::Service => self.send(write, &self.services, LiveService::read).await,
+            ObjectKind::EndpointSlice => self.send(write, &self.slices, LiveSlice::read).await,
+        }
+    }
+
+    async fn send<K, T: Clone + PartialEq>(
+        &self,
+        write: &Write,
+        table: &Mutex<Option<BTreeMap<Key, T>>>,
+        read: fn(&K) -> T,
+    ) -> Result<(), kube::Error>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+            + Clone
+            + Debug
+            + Serialize
+            + DeserializeOwned,
+    {
+        let (api, key) = (
+            self.api::<K>(),
+            Key::new(self.planner.namespace(), &write.name),
+        );
+        let row = || {
+            locked(table)
+                .as_ref()
+                .and_then(|rows| rows.get(&key).cloned())
+        };
+        let before = row();
+        let result = match &write.verb {
+            Verb::Create(object) => {
+                let object =
+                    serde_json::from_value(object.clone()).map_err(kube::Error::SerdeError)?;
+                Some(api.create(&post_params(), &object).await?)
+            }
+            Verb::Patch(patch) => Some(
+                api.patch(&write.name, &patch_params(), &Patch::Merge(patch))
+                    .await?,
+            ),
+            Verb::Delete(identity) => {
+                let params = DeleteParams::default().preconditions(Preconditions {
+                    uid: Some(identity.uid.clone()),
+                    resource_version: Some(identity.version.clone()),
+                });
+                match api.delete(&write.name, &params).await {
+                    Err(kube::Error::Api(status)) if status.code == 404 => None,
+                    other => other.map(|_| None)?,
+                }
+            }
+        };
+        // Otherwise the watch was faster, and may know more.
+        if row() == before {
+            self.update(table, Change::Set(key.clone(), result.as_ref().map(read)));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,133 @@
+//! Follows the services of the catalog.
+//!
+//! Two blocking queries notice every change, whatever the number of services: one for each service
+//! would exceed the 200 connections that an agent allows a client.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::super::consul::{Consul, Reply, escaped};
+use crate::catalog_sync::Blocker;
+use crate::catalog_sync::import::{Backend, CatalogService, Planner};
+
+const NAMES: &str = "/v1/catalog/services";
+const CRITICAL: &str = "/v1/health/state/critical";
+/// Services whose instances are read at the same time.
+const CONCURRENCY: usize = 8;
+/// Shortest pause between two reads of the catalog.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+
+/// The selected services, and what they were read from.
+#[derive(Default)]
+pub(super) struct Catalog {
+    pub(super) services: BTreeMap<String, CatalogService>,
+    names_index: u64,
+    critical_index: u64,
+    critical: BTreeSet<CriticalCheck>,
+    /// A busy catalog is read for at most a quarter of the time.
+    pause: Duration,
+}
+
+#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "PascalCase")]
+struct CriticalCheck {
+    node: String,
+    #[serde(rename = "CheckID")]
+    id: String,
+    /// Empty for a check of the node.
+    service_name: String,
+}
+
+impl Catalog {
+    /// Waits for a change, for at most one blocking query, and reads what it may affect.
+    pub(super) async fn advance(
+        &mut self,
+        consul: &Consul,
+        planner: &Planner,
+    ) -> Result<(), Blocker> {
+        tokio::time::sleep(self.pause).await;
+        let (names, critical) = tokio::select! {
+            names = consul.get_after(NAMES, self.names_index) => (Some(names?), None),
+            critical = consul.get_after(CRITICAL, self.critical_index), if planner.needs_backends() => (None, Some(critical?)),
+        };
+        let began = Instant::now();
+        let names = match names {
+            Some(names) => names,
+            None => consul.get(NAMES).await?,
+        };
+        let mut stale = self.read_names(&names, planner)?;
+        if planner.needs_backends() {
+            let critical = match critical {
+                Some(critical) => critical,
+                None => consul.get(CRITICAL).await?,
+            };
+            stale.extend(self.read_critical(&critical)?);
+            stale.retain(|name| planner.has_usable_name(name));
+            let read = futures::stream::iter(stale).map(|name| backends(consul, name));
+            let read: Vec<_> = read.buffer_unordered(CONCURRENCY).try_collect().await?;
+            for (name, backends) in read {
+                self.services
+                    .entry(name)
+                    .and_modify(|service| service.backends = backends);
+            }
+        }
+        self.pause = (began.elapsed() * 3).max(PAUSE_MIN);
+        Ok(())
+    }
+
+    /// Returns the services whose instances may have changed. The index does not tell which, so all.
+    fn read_names(
+        &mut self,
+        reply: &Reply,
+        planner: &Planner,
+    ) -> Result<BTreeSet<String>, Blocker> {
+        if reply.index == self.names_index && reply.index != 0 {
+            return Ok(BTreeSet::new());
+        }
+        let names: BTreeMap<String, Option<Vec<String>>> = reply.json()?;
+        // Consul hides what a token may not read. Taken at its word, that would delete all Services.
+        if names.is_empty() {
+            return Err(Blocker::stalled(
+                "TokenRefused",
+                "the catalog shows no service at all, not even \"consul\": use a token with service_prefix \"\" { policy = \"read\" }",
+            ));
+        }
+        let all = names
+            .into_iter()
+            .map(|(name, tags)| (name, tags.unwrap_or_default()));
+        let selected = all.filter(|(name, tags)| planner.selects(name, tags));
+        let service = |tags: Vec<String>| CatalogService {
+            tags,
+            backends: Vec::new(),
+        };
+        self.services = selected.map(|(name, tags)| (name, service(tags))).collect();
+        self.names_index = reply.index;
+        Ok(self.services.keys().cloned().collect())
+    }
+
+    /// Returns the services whose health may have changed.
+    fn read_critical(&mut self, reply: &Reply) -> Result<Vec<String>, Blocker> {
+        let critical = reply
+            .json::<Option<BTreeSet<CriticalCheck>>>()?
+            .unwrap_or_default();
+        let changed = critical.symmetric_difference(&self.critical);
+        let changed: BTreeSet<String> = changed
+            .map(|check| check.service_name.to_lowercase())
+            .collect();
+        (self.critical, self.critical_index) = (critical, reply.index);
+        let is_affected =
+            |name: &&String| changed.contains("") || changed.contains(&name.to_lowercase());
+        Ok(self.services.keys().filter(is_affected).cloned().collect())
+    }
+}
+
+async fn backends(consul: &Consul, name: String) -> Result<(String, Vec<Backend>), Blocker> {
+    let reply = consul
+        .get(&format!("/v1/health/service/{}", escaped(&name)))
+        .await?;
+    Ok((name, reply.json::<Option<_>>()?.unwrap_or_default()))
+}

@@ -1,0 +1,187 @@
+//! Shows the progress of a sync in its status, in Events and in metrics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::jiff::Timestamp;
+use prometheus::{Gauge, IntCounter};
+use tokio::time::Instant;
+
+use super::super::publish;
+use super::task::Task;
+use super::{SyncMetrics, cluster, locked};
+use crate::catalog_sync::status::{Progress, status, summary};
+use crate::catalog_sync::{Blocker, Failure, Key, Subject};
+use crate::crd::{ConsulCatalogSyncStatus, condition};
+use crate::driver::kube::events::ClusterEvent;
+
+/// Between two comparisons of the progress with the status.
+const TICK: Duration = Duration::from_millis(500);
+/// Shortest time between two writes of a status of which only the numbers change.
+const NUMBERS_INTERVAL: Duration = Duration::from_secs(5);
+/// Most Events about failed services in one tick.
+const EVENTS_PER_TICK: usize = 10;
+/// After this time the Events of failures that last are published again. Kubernetes keeps one for an hour.
+const EVENT_INTERVAL: Duration = Duration::from_secs(50 * 60);
+
+/// Collects the progress of one direction.
+pub(super) struct Meter {
+    progress: Mutex<Progress>,
+    /// By the part of the sync that reported them.
+    blockers: Mutex<BTreeMap<String, Blocker>>,
+    lag: Gauge,
+    objects: Gauge,
+    failed: Gauge,
+    pub(super) writes: IntCounter,
+    pub(super) errors: IntCounter,
+}
+
+impl Meter {
+    pub(super) fn new(metrics: &SyncMetrics, sync: &Key, direction: &str) -> Self {
+        let labels = [sync.namespace.as_str(), &sync.name, direction];
+        let meter = Self {
+            progress: Mutex::default(),
+            blockers: Mutex::default(),
+            lag: metrics.lag.with_label_values(&labels),
+            objects: metrics.objects.with_label_values(&labels),
+            failed: metrics.failed.with_label_values(&labels),
+            writes: metrics.writes.with_label_values(&labels),
+            errors: metrics.errors.with_label_values(&labels),
+        };
+        meter.fall_behind();
+        meter
+    }
+
+    /// Notes why a part does not work, or that it does again.
+    pub(super) fn set_blocker(&self, part: &str, blocker: Option<Blocker>) {
+        let Some(blocker) = blocker else {
+            locked(&self.blockers).remove(part);
+            return;
+        };
+        self.errors.inc();
+        self.fall_behind();
+        locked(&self.blockers).insert(part.to_owned(), blocker);
+    }
+
+    /// Notes that there is work to do.
+    pub(super) fn fall_behind(&self) {
+        locked(&self.progress)
+            .behind_since
+            .get_or_insert_with(Timestamp::now);
+    }
+
+    /// Notes that nothing is left to do.
+    pub(super) fn catch_up(&self, count: usize, failures: BTreeSet<Failure>) {
+        let subjects: BTreeSet<&Subject> =
+            failures.iter().map(|failure| &failure.subject).collect();
+        self.failed.set(subjects.len() as f64);
+        self.objects.set(count as f64);
+        *locked(&self.progress) = Progress {
+            count: Some(count),
+            failures,
+            ..Progress::default()
+        };
+    }
+
+    fn read(&self, now: Timestamp) -> Progress {
+        let mut progress = locked(&self.progress).clone();
+        let blockers = locked(&self.blockers);
+        progress.blocker = blockers.values().min_by_key(|it| !it.is_stalled).cloned();
+        self.lag.set(progress.lag_seconds(now));
+        progress
+    }
+}
+
+/// Runs for ever.
+pub(super) async fn run(task: &Task) {
+    let mut published: BTreeSet<Failure> = BTreeSet::new();
+    let (mut written, mut repeated) = (Instant::now(), Instant::now());
+    let mut is_mirrored = true;
+    loop {
+        tokio::time::sleep(TICK).await;
+        let now = Timestamp::now();
+        let progress = [&task.to_consul, &task.to_kubernetes]
+            .map(|meter| meter.as_ref().map(|it| it.read(now)));
+        let progress = progress.each_ref().map(Option::as_ref);
+        let next =
+            |before: &ConsulCatalogSyncStatus| status(before, task.generation, progress, now);
+        let before = locked(&task.stored).clone();
+        let after = next(&before);
+        let reason = |status: &ConsulCatalogSyncStatus| summary(status).map(|it| it.reason);
+        let is_news = reason(&before) != reason(&after);
+        let is_urgent = is_news || before.observed_generation != after.observed_generation;
+        if after != before && (is_urgent || written.elapsed() >= NUMBERS_INTERVAL) {
+            written = Instant::now();
+            match task.update_status(next).await {
+                Ok(()) if is_news => announce(task, &after).await,
+                Ok(()) => {}
+                Err(blocker) => {
+                    tracing::debug!(sync = %task.key, error = blocker.message, "cannot write the status")
+                }
+            }
+            is_mirrored &= !is_urgent && summary(&before) == summary(&after);
+        }
+        if !is_mirrored && task.spec.cluster.as_ref() == Some(&task.key.name) {
+            is_mirrored = cluster::reconcile(&task.worker, &task.key).await.is_ok();
+        }
+        if repeated.elapsed() >= EVENT_INTERVAL {
+            (published, repeated) = (BTreeSet::new(), Instant::now());
+        }
+        let failures = progress.into_iter().flatten().flat_map(|it| &it.failures);
+        let failures: BTreeSet<&Failure> = failures.collect();
+        published.retain(|failure| failures.contains(failure));
+        let new = failures
+            .into_iter()
+            .filter(|failure| !published.contains(failure));
+        let new: Vec<Failure> = new.take(EVENTS_PER_TICK).cloned().collect();
+        for failure in new {
+            publish_failure(task, &failure).await;
+            published.insert(failure);
+        }
+    }
+}
+
+/// Logs and publishes a new reason of the conditions.
+async fn announce(task: &Task, status: &ConsulCatalogSyncStatus) {
+    let Some(summary) = summary(status) else {
+        return;
+    };
+    tracing::info!(sync = %task.key, reason = summary.reason, "{}", summary.message);
+    let is = |name: &str| condition::is_true(&status.conditions, name);
+    let (reason, warning) = match (is(condition::READY), is(condition::STALLED)) {
+        (true, _) => ("CatalogSyncReady", false),
+        (false, true) => ("CatalogSyncStalled", true),
+        (false, false) => ("CatalogSyncWaiting", false),
+    };
+    let event = ClusterEvent {
+        reason,
+        note: summary.message,
+        warning,
+    };
+    publish(&task.worker.recorder, &task.reference, &event).await;
+}
+
+async fn publish_failure(task: &Task, failure: &Failure) {
+    let (about, note) = match &failure.subject {
+        Subject::Service(key, uid) => {
+            let service = ObjectReference {
+                api_version: Some("v1".to_owned()),
+                kind: Some("Service".to_owned()),
+                namespace: Some(key.namespace.clone()),
+                name: Some(key.name.clone()),
+                uid: Some(uid.clone()),
+                ..ObjectReference::default()
+            };
+            (service, failure.message.clone())
+        }
+        Subject::Catalog(_) => (task.reference.clone(), failure.to_string()),
+    };
+    let event = ClusterEvent {
+        reason: "CatalogSyncFailed",
+        note,
+        warning: true,
+    };
+    publish(&task.worker.recorder, &about, &event).await;
+}

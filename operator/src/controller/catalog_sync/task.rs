@@ -1,0 +1,213 @@
+//! The task of one `ConsulCatalogSync`, for one version of its spec.
+
+use std::sync::{Arc, Mutex};
+
+use futures::future::OptionFuture;
+use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
+use kube::api::Patch;
+use kube::{Api, Client, Resource as _, ResourceExt as _};
+use serde_json::json;
+
+use super::connect::Credentials;
+use super::metrics::DIRECTIONS;
+use super::report::Meter;
+use super::{Worker, export, import, locked, report, retry_delay};
+use crate::catalog_sync::access::{owner, target_namespace};
+use crate::catalog_sync::{Blocker, Key};
+use crate::crd::{ConsulCatalogSync, ConsulCatalogSyncSpec, ConsulCatalogSyncStatus};
+use crate::driver::kube::{patch_params, post_params};
+
+const FINALIZER: &str = "consulcluster.dev/catalog-sync";
+
+/// One sync.
+pub(super) struct Task {
+    pub(super) worker: Arc<Worker>,
+    pub(super) key: Key,
+    pub(super) spec: ConsulCatalogSyncSpec,
+    pub(super) generation: Option<i64>,
+    pub(super) reference: ObjectReference,
+    /// The status as the API server has it.
+    pub(super) stored: Mutex<ConsulCatalogSyncStatus>,
+    pub(super) credentials: Arc<Mutex<Option<Credentials>>>,
+    pub(super) token_lock: tokio::sync::Mutex<()>,
+    /// The progress of each direction that is on.
+    pub(super) to_consul: Option<Meter>,
+    pub(super) to_kubernetes: Option<Meter>,
+}
+
+/// Runs the sync of a resource until the task is aborted.
+pub(super) async fn run(
+    worker: Arc<Worker>,
+    key: Key,
+    credentials: Arc<Mutex<Option<Credentials>>>,
+) {
+    let api: Api<ConsulCatalogSync> = Api::namespaced(worker.shared.client.clone(), &key.namespace);
+    let mut failures = 0;
+    let object = loop {
+        match api.get_opt(&key.name).await {
+            Ok(Some(object)) => break object,
+            Ok(None) => return,
+            Err(error) => tracing::warn!(sync = %key, %error, "cannot read the ConsulCatalogSync"),
+        }
+        failures += 1;
+        tokio::time::sleep(retry_delay(failures)).await;
+    };
+    let metrics = &worker.metrics.catalog_sync;
+    let meter = |is_on: bool, direction: &str| {
+        if !is_on {
+            metrics.forget_direction(&key, direction);
+        }
+        is_on.then(|| Meter::new(metrics, &key, direction))
+    };
+    let [to_consul, to_kubernetes] = DIRECTIONS;
+    let task = Task {
+        to_consul: meter(object.spec.to_consul.is_some(), to_consul),
+        to_kubernetes: meter(object.spec.to_kubernetes.is_some(), to_kubernetes),
+        generation: object.metadata.generation,
+        reference: object.object_ref(&()),
+        stored: Mutex::new(object.status.unwrap_or_default()),
+        spec: object.spec,
+        token_lock: tokio::sync::Mutex::default(),
+        credentials,
+        worker,
+        key,
+    };
+    let work = async {
+        if object.metadata.deletion_timestamp.is_some() {
+            return task.until_done(|| task.finalize()).await;
+        }
+        let owner = task.until_done(|| task.prepare()).await;
+        let to_consul = task.spec.to_consul.as_ref().zip(task.to_consul.as_ref());
+        let to_consul =
+            to_consul.map(|(settings, meter)| export::run(&task, settings, &owner, meter));
+        let to_kubernetes = task
+            .to_kubernetes
+            .as_ref()
+            .map(|meter| import::run(&task, &owner, meter));
+        tokio::join!(
+            OptionFuture::from(to_consul),
+            OptionFuture::from(to_kubernetes)
+        );
+    };
+    tokio::select! { () = work => {}, () = report::run(&task) => {} }
+}
+
+impl Task {
+    pub(super) fn client(&self) -> Client {
+        self.worker.shared.client.clone()
+    }
+
+    pub(super) fn meters(&self) -> impl Iterator<Item = &Meter> {
+        self.to_consul.iter().chain(&self.to_kubernetes)
+    }
+
+    fn api(&self) -> Api<ConsulCatalogSync> {
+        Api::namespaced(self.client(), &self.key.namespace)
+    }
+
+    /// Repeats something that both directions wait for, and shows why it fails.
+    async fn until_done<T, F>(&self, attempt: impl Fn() -> F) -> T
+    where
+        F: Future<Output = Result<T, Blocker>>,
+    {
+        let mut failures = 0;
+        loop {
+            let result = attempt().await;
+            self.meters()
+                .for_each(|meter| meter.set_blocker("task", result.as_ref().err().cloned()));
+            if let Ok(value) = result {
+                return value;
+            }
+            failures += 1;
+            tokio::time::sleep(retry_delay(failures)).await;
+        }
+    }
+
+    /// Removes what a former spec has left, and records where this one writes before it does, so that
+    /// this can be removed in turn. Returns the identity of the sync.
+    async fn prepare(&self) -> Result<String, Blocker> {
+        self.worker.policy.permit(&self.key.namespace, &self.spec)?;
+        let owner = self.owner().await?;
+        let node = self.spec.to_consul.as_ref().map(|to| to.node_name.clone());
+        let import = self.spec.to_kubernetes.as_ref();
+        let namespace = import.map(|to| target_namespace(to, &self.key.namespace).to_owned());
+        let before = locked(&self.stored).clone();
+        if let Some(former) = before
+            .node_name
+            .filter(|former| Some(former) != node.as_ref())
+        {
+            let (consul, _) = self.connect_to_clean_up().await?;
+            self.remove_instances(&consul, &former, &owner).await?;
+        }
+        if let Some(former) = before
+            .service_namespace
+            .filter(|former| Some(former) != namespace.as_ref())
+        {
+            self.remove_services(&former).await?;
+        }
+        self.set_finalizer(true).await?;
+        self.update_status(|status| ConsulCatalogSyncStatus {
+            owner: Some(owner.clone()),
+            node_name: node.clone(),
+            service_namespace: namespace.clone(),
+            ..status.clone()
+        })
+        .await?;
+        Ok(owner)
+    }
+
+    /// The identity of the sync. Kubernetes has no ID of a cluster; this UID commonly stands for one.
+    pub(super) async fn owner(&self) -> Result<String, Blocker> {
+        let system = Api::<Namespace>::all(self.client())
+            .get("kube-system")
+            .await?;
+        Ok(owner(&system.uid().unwrap_or_default(), &self.key))
+    }
+
+    /// The resource, unless this task is about to be replaced.
+    async fn current(&self) -> Result<ConsulCatalogSync, Blocker> {
+        let object = self.api().get(&self.key.name).await?;
+        match (&object.metadata.uid, object.metadata.generation)
+            == (&self.reference.uid, self.generation)
+        {
+            true => Ok(object),
+            false => Err(Blocker::waiting("Syncing", "the spec has changed")),
+        }
+    }
+
+    pub(super) async fn set_finalizer(&self, is_wanted: bool) -> Result<(), Blocker> {
+        let object = self.current().await?;
+        let mut finalizers = object.finalizers().to_vec();
+        if finalizers.iter().any(|one| one == FINALIZER) == is_wanted {
+            return Ok(());
+        }
+        finalizers.retain(|one| one != FINALIZER);
+        finalizers.extend(is_wanted.then(|| FINALIZER.to_owned()));
+        let version = object.resource_version();
+        let patch = json!({"metadata": {"resourceVersion": version, "finalizers": finalizers}});
+        self.worker.shared.check_leadership()?;
+        self.api()
+            .patch(&self.key.name, &patch_params(), &Patch::Merge(&patch))
+            .await?;
+        Ok(())
+    }
+
+    /// Changes the status, if `change` does.
+    pub(super) async fn update_status(
+        &self,
+        change: impl Fn(&ConsulCatalogSyncStatus) -> ConsulCatalogSyncStatus,
+    ) -> Result<(), Blocker> {
+        let mut object = self.current().await?;
+        let before = object.status.take().unwrap_or_default();
+        let status = change(&before);
+        if status != before {
+            object.status = Some(status.clone());
+            self.worker.shared.check_leadership()?;
+            self.api()
+                .replace_status(&self.key.name, &post_params(), &object)
+                .await?;
+        }
+        *locked(&self.stored) = status;
+        Ok(())
+    }
+}

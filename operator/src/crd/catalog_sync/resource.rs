@@ -1,0 +1,199 @@
+//! The `ConsulCatalogSync` resource.
+
+// Columns of a resource have attributes of the same name.
+#![allow(clippy::duplicated_attributes)]
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{CatalogSync, DIRECTION_MESSAGE, DIRECTION_RULE, ToConsul, ToKubernetes};
+use crate::crd::DeletionPolicy;
+
+/// Sync between the Services of Kubernetes and the catalog of one Consul cluster.
+#[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[kube(
+    group = "consulcluster.dev",
+    version = "v1alpha1",
+    kind = "ConsulCatalogSync",
+    plural = "consulcatalogsyncs",
+    shortname = "ccsync",
+    namespaced,
+    derive = "PartialEq",
+    doc = "A sync between the Services of Kubernetes and the catalog of a Consul cluster, which may run elsewhere. The operator creates one for spec.catalogSync of a ConsulCluster.",
+    status = "ConsulCatalogSyncStatus",
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status"
+    ),
+    printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Synced\")].reason"
+    ),
+    printcolumn(
+        name = "Instances",
+        type_ = "integer",
+        json_path = ".status.instances",
+        description = "Instances in the catalog"
+    ),
+    printcolumn(
+        name = "Services",
+        type_ = "integer",
+        json_path = ".status.services",
+        description = "Services created in Kubernetes"
+    ),
+    printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
+    printcolumn(
+        name = "Age",
+        type_ = "date",
+        json_path = ".metadata.creationTimestamp"
+    ),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Synced\")].message",
+        priority = 1
+    )
+)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(
+    validation = Rule::new(DIRECTION_RULE).message(DIRECTION_MESSAGE),
+    validation = Rule::new("has(self.cluster) != has(self.external)").message("set either cluster, for a ConsulCluster in this namespace, or external, for a cluster that runs elsewhere"),
+    validation = Rule::new("has(self.cluster) == has(oldSelf.cluster) && (!has(self.cluster) || self.cluster == oldSelf.cluster)").message("cluster cannot change, because the instances would stay in the former one: create another resource")
+)]
+pub struct ConsulCatalogSyncSpec {
+    /// Name of a ConsulCluster in this namespace. Cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 40),
+        regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
+    )]
+    pub cluster: Option<String>,
+    /// A Consul cluster that runs elsewhere. It needs a namespace that the operator trusts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external: Option<ExternalCluster>,
+    /// Register Services of Kubernetes in the catalog. Default: off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_consul: Option<ToConsul>,
+    /// Create a Service for each service of the catalog. Default: off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_kubernetes: Option<ToKubernetes>,
+    /// Take over the node and the Services that the catalog sync of consul-k8s has left. Stop that
+    /// one first. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopt_existing: bool,
+    /// What happens to instances and Services when this resource is deleted. Default: `Delete`.
+    #[serde(default)]
+    pub deletion_policy: DeletionPolicy,
+}
+
+/// A Consul cluster that runs elsewhere, and the access to it.
+#[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(
+    validation = Rule::new("self.address.matches('^https?://[^/?#@ ]+/?$')").message("address must be the http or https URL of an agent, without a path or credentials, such as https://consul.example.com:8501"),
+    validation = Rule::new("self.address.startsWith('https:') || !(has(self.caSecret) || has(self.tlsServerName))").message("caSecret and tlsServerName need an address that begins with https://")
+)]
+pub struct ExternalCluster {
+    /// URL of an agent or of a load balancer for several, for example
+    /// `https://consul.example.com:8501`. The operator's pod must reach it.
+    #[schemars(length(min = 8, max = 512))]
+    pub address: String,
+    /// Secret in this namespace with an ACL token under `token`. Default: no token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 253),
+        regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
+    )]
+    pub token_secret: Option<String>,
+    /// Secret in this namespace with the CA certificates under `ca.crt`. Default: the CAs in the
+    /// operator's image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 253),
+        regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
+    )]
+    pub ca_secret: Option<String>,
+    /// Name in the agent's certificate, for example `server.dc1.consul`. Default: the host in the
+    /// address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub tls_server_name: Option<String>,
+    /// DNS domain of the cluster, for ExternalName Services. Default: `consul`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 128),
+        regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?\.?$")
+    )]
+    pub domain: Option<String>,
+}
+
+/// Observed state of a catalog sync.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ConsulCatalogSyncStatus {
+    /// Generation of the spec that this status is based on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// `Ready`: the sync works and is up to date. `Synced`: also, no service has failed. `Reconciling`
+    /// and `Stalled`: it waits, or needs an administrator.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
+    /// Number of instances that the sync has in the catalog.
+    #[serde(default)]
+    pub instances: i64,
+    /// Number of Services that the sync has in Kubernetes.
+    #[serde(default)]
+    pub services: i64,
+    /// Number of services that are not synced as they ask for, in both directions.
+    #[serde(default)]
+    pub failed: i64,
+    /// The first ten of them, with the reasons.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<String>,
+    /// Since when the sync has not been up to date. Absent for a lag of a few seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind_since: Option<Time>,
+    /// Identity in the metadata of the sync's node: UID of the namespace `kube-system`, and namespace
+    /// and name of this resource.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// Node in the catalog that may have instances of this sync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_name: Option<String>,
+    /// Namespace that may have Services of this sync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_namespace: Option<String>,
+}
+
+/// The condition `Synced` of a cluster's ConsulCatalogSync.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CatalogSyncSummary {
+    /// `Synced`, or why not.
+    pub reason: String,
+    /// The same as a sentence, with the remedy.
+    pub message: String,
+}
+
+impl CatalogSync {
+    /// The spec of the resource that carries these settings out for a cluster.
+    pub fn for_cluster(&self, cluster: &str) -> ConsulCatalogSyncSpec {
+        let Self {
+            to_consul,
+            to_kubernetes,
+            adopt_existing,
+            deletion_policy,
+        } = self.clone();
+        ConsulCatalogSyncSpec {
+            cluster: Some(cluster.to_owned()),
+            external: None,
+            to_consul,
+            to_kubernetes,
+            adopt_existing,
+            deletion_policy,
+        }
+    }
+}

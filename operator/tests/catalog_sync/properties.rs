@@ -1,0 +1,242 @@
+//! What holds for any sequence of changes, lost responses and restarts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use operator::catalog_sync::export::{self, Step, removal};
+use operator::catalog_sync::sources::{Service, Slice};
+use operator::catalog_sync::{Change, Key, import};
+use operator::crd::ToConsul;
+use proptest::collection::{btree_map, vec};
+use proptest::option;
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use crate::world::{Catalog, KINDS, Namespace, OWNER, catalog_service, list, typed};
+
+#[derive(Debug, Clone)]
+enum Event {
+    /// A Service, with the name that it has in the catalog, or its deletion.
+    Service(u8, Option<u8>),
+    /// A slice, with its Service and the readiness of addresses, or its deletion.
+    Slice(u8, Option<(u8, BTreeMap<u8, bool>)>),
+    Step,
+    /// A transaction is carried out, but its response is lost.
+    LostResponse,
+    /// The operator starts again, and has the first lists only for now.
+    Restart(usize),
+}
+
+fn event() -> impl Strategy<Value = Event> {
+    let slice = (0..4_u8, btree_map(0..60_u8, any::<bool>(), 0..40));
+    prop_oneof![
+        3 => (0..4_u8, option::weighted(0.8, 0..3_u8)).prop_map(|(id, name)| Event::Service(id, name)),
+        4 => (0..6_u8, option::weighted(0.8, slice)).prop_map(|(id, slice)| Event::Slice(id, slice)),
+        6 => Just(Event::Step),
+        1 => Just(Event::LostResponse),
+        1 => (0..=KINDS.len()).prop_map(Event::Restart),
+    ]
+}
+
+#[derive(Default)]
+struct Kubernetes {
+    services: BTreeMap<u8, u8>,
+    slices: BTreeMap<u8, (u8, BTreeMap<u8, bool>)>,
+}
+
+fn service(id: u8, name: u8) -> Value {
+    json!({
+        "kind": "Service", "spec": {"ports": [{"port": 80}]},
+        "metadata": {"namespace": "shop", "name": format!("s{id}"), "annotations": {"consul.hashicorp.com/service-name": format!("n{name}")}},
+    })
+}
+
+fn slice(id: u8, (service, addresses): &(u8, BTreeMap<u8, bool>)) -> Value {
+    let endpoint = |(host, ready): (&u8, &bool)| json!({"addresses": [format!("10.0.0.{host}")], "conditions": {"ready": ready}});
+    json!({
+        "kind": "EndpointSlice", "addressType": "IPv4", "ports": [{"port": 8080}],
+        "metadata": {"namespace": "shop", "name": format!("e{id}"), "labels": {"kubernetes.io/service-name": format!("s{service}")}},
+        "endpoints": addresses.iter().map(endpoint).collect::<Vec<_>>(),
+    })
+}
+
+impl Kubernetes {
+    fn objects(&self) -> Vec<Value> {
+        let services = self.services.iter().map(|(id, name)| service(*id, *name));
+        services
+            .chain(self.slices.iter().map(|(id, it)| slice(*id, it)))
+            .collect()
+    }
+
+    /// The instances that belong in the catalog, with their status.
+    fn expected(&self) -> BTreeMap<String, &'static str> {
+        let mut all = BTreeMap::new();
+        for (id, name) in &self.services {
+            let slices = self.slices.values().filter(|(service, _)| service == id);
+            let mut own: BTreeMap<u8, bool> = BTreeMap::new();
+            for (host, ready) in slices.flat_map(|(_, addresses)| addresses) {
+                *own.entry(*host).or_default() |= ready;
+            }
+            for (host, ready) in own {
+                let status = if ready { "passing" } else { "critical" };
+                all.entry(format!("n{name} 10.0.0.{host}:8080"))
+                    .or_insert(status);
+            }
+        }
+        all
+    }
+}
+
+fn settings() -> ToConsul {
+    typed(&json!({}))
+}
+
+fn planner(owner: &str, kubernetes: &Kubernetes, lists: usize) -> export::Planner {
+    let mut planner = export::Planner::new(settings(), owner.to_owned(), true);
+    for kind in &KINDS[..lists] {
+        list(&mut planner, &settings(), kind, &kubernetes.objects());
+    }
+    planner
+}
+
+fn without_status(catalog: &Catalog) -> BTreeSet<String> {
+    let lines = catalog.instances().into_iter();
+    lines
+        .map(|line| line.split(' ').take(2).collect::<Vec<_>>().join(" "))
+        .collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn the_catalog_follows_kubernetes_and_never_loses_what_is_alive(events in vec(event(), 0..50)) {
+        let (mut kubernetes, mut catalog) = (Kubernetes::default(), Catalog::default());
+        let mut sync = planner(OWNER, &kubernetes, KINDS.len());
+        catalog.settle(&mut sync);
+        let foreign = json!({"ID": "db", "Service": "db", "Address": "10.9.9.9", "Port": 1, "Tags": ["k8s"]});
+        catalog.services.insert("db".to_owned(), foreign);
+        for event in events {
+            let before = without_status(&catalog);
+            match event {
+                Event::Service(id, name) => {
+                    kubernetes.services.remove(&id);
+                    kubernetes.services.extend(name.map(|name| (id, name)));
+                    let read = name.and_then(|name| Service::read(&settings(), typed(&service(id, name))));
+                    sync.objects.services(Change::Set(Key::new("shop", &format!("s{id}")), read));
+                }
+                Event::Slice(id, content) => {
+                    let read = content.as_ref().and_then(|it| Slice::read(typed(&slice(id, it))));
+                    sync.objects.slices(Change::Set(Key::new("shop", &format!("e{id}")), read));
+                    kubernetes.slices.remove(&id);
+                    kubernetes.slices.extend(content.map(|content| (id, content)));
+                }
+                Event::Step => drop(catalog.step(&mut sync)),
+                Event::LostResponse => {
+                    if let Step::Write(transaction) = sync.step() {
+                        catalog.transact(&transaction);
+                        sync.forget_catalog();
+                    }
+                }
+                Event::Restart(lists) => {
+                    sync = planner(OWNER, &kubernetes, lists);
+                    catalog.settle(&mut sync);
+                    for kind in &KINDS[lists..] {
+                        list(&mut sync, &settings(), kind, &kubernetes.objects());
+                    }
+                }
+            }
+            let (after, alive) = (without_status(&catalog), kubernetes.expected());
+            let removed: Vec<_> = before.difference(&after).collect();
+            prop_assert!(removed.iter().all(|it| !alive.contains_key(*it)), "{removed:?}");
+            // Nothing is removed while something is missing.
+            prop_assert!(removed.is_empty() || alive.keys().all(|it| after.contains(it)));
+        }
+        prop_assert_eq!(catalog.settle(&mut sync), Step::Done);
+        let expected = kubernetes.expected();
+        prop_assert_eq!(sync.instance_count(), expected.len());
+        let lines = expected.iter().map(|(instance, status)| format!("{instance} {status}"));
+        let lines: BTreeSet<String> = lines.chain(["db 10.9.9.9:1".to_owned()]).collect();
+        prop_assert_eq!(catalog.instances(), Vec::from_iter(lines));
+
+        // Neither a restart nor the sync of another Kubernetes cluster writes anything.
+        let settled = catalog.clone();
+        prop_assert_eq!(catalog.settle(&mut planner(OWNER, &kubernetes, KINDS.len())), Step::Done);
+        let mut other = planner("other/shop/sync", &Kubernetes::default(), KINDS.len());
+        prop_assert!(matches!(catalog.settle(&mut other), Step::Blocked(_)));
+        prop_assert!(removal(&catalog.read(), "other/shop/sync").is_empty());
+        prop_assert_eq!(&catalog, &settled);
+
+        for transaction in removal(&catalog.read(), OWNER) {
+            catalog.transact(&transaction);
+        }
+        prop_assert_eq!(catalog.instances(), ["db 10.9.9.9:1"]);
+    }
+
+    #[test]
+    fn services_follow_any_catalog_and_leave_those_of_others(
+        rounds in vec((any::<bool>(), btree_map(0..4_u8, btree_map((1..6_u8, 80..83_u16), any::<bool>(), 1..6), 0..4)), 1..5),
+    ) {
+        let mut namespace = Namespace::default();
+        namespace.add(json!({"kind": "Service", "metadata": {"name": "s0"}, "spec": {"ports": [{"port": 1}]}}));
+        for (has_cluster_ip, services) in rounds {
+            let kind = if has_cluster_ip { "ClusterIP" } else { "ExternalName" };
+            let spec = typed(&json!({"toKubernetes": {"serviceType": kind, "port": 80}}));
+            let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
+            let (mut catalog, mut expected) = (BTreeMap::new(), vec!["s0:1".to_owned()]);
+            for (id, instances) in services {
+                let line = |((host, port), healthy): (&(u8, u16), &bool)| {
+                    format!("10.0.0.{host} {port} {}", if *healthy { "warning" } else { "critical" })
+                };
+                let lines: Vec<String> = instances.iter().map(line).collect();
+                catalog.insert(format!("s{id}"), catalog_service(Vec::new(), &lines));
+                let healthy = instances.iter().filter(|(_, healthy)| **healthy);
+                let endpoints: String = healthy.map(|((host, port), _)| format!(" 10.0.0.{host}:{port}")).collect();
+                match (id, has_cluster_ip) {
+                    (0, _) => {}
+                    (_, true) => expected.push(format!("s{id}:80{endpoints}")),
+                    (_, false) => expected.push(format!("s{id} s{id}.service.consul")),
+                }
+            }
+            let plan = namespace.settle(&planner, &catalog);
+            prop_assert_eq!(plan.failures.len(), usize::from(catalog.contains_key("s0")));
+            prop_assert_eq!(namespace.services(), expected);
+        }
+    }
+}
+
+#[test]
+fn a_transaction_changes_nothing_after_the_node_got_another_owner() {
+    let mut kubernetes = Kubernetes::default();
+    kubernetes.services.insert(0, 0);
+    kubernetes
+        .slices
+        .insert(0, (0, BTreeMap::from([(1, true)])));
+    let (mut catalog, mut slow) = (Catalog::default(), planner(OWNER, &kubernetes, KINDS.len()));
+    slow.observe(catalog.read());
+    catalog.settle(&mut planner(
+        "other/shop/sync",
+        &Kubernetes::default(),
+        KINDS.len(),
+    ));
+    assert!(matches!(catalog.settle(&mut slow), Step::Blocked(_)));
+    assert!(catalog.instances().is_empty());
+}
+
+#[test]
+fn large_services_are_split_into_slices_that_the_api_server_takes() {
+    let spec = typed(&json!({"toKubernetes": {"serviceType": "ClusterIP"}}));
+    let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
+    let instances: Vec<String> = (0..1001)
+        .map(|n| format!("10.0.{}.{} 80 passing", n / 250, n % 250))
+        .collect();
+    let mut namespace = Namespace::default();
+    namespace.settle(
+        &planner,
+        &[("db".to_owned(), catalog_service(Vec::new(), &instances))].into(),
+    );
+    let sizes = namespace
+        .0
+        .values()
+        .filter_map(|it| Some(it["endpoints"].as_array()?.len()));
+    assert_eq!(sizes.collect::<Vec<_>>(), [1000, 1]);
+}
