@@ -3,9 +3,10 @@
 //!
 //! `BENCH_KUBE_ROUNDS` (default 20) is how many clusters are formed one after the other, `BENCH_FLEET` (default 200) how
 //! many are looked after, `BENCH_FLEET_SECONDS` (default 120) for how long they are watched, `BENCH_CHANGES` (default 3) how
-//! often each planned change is made, `BENCH_RESTORE_KEYS` (default 1,000,000) how large the restored state is. With 0 that
-//! part is left out.
+//! often each planned change is made, `BENCH_RESTORE_KEYS` (default 1,000,000) how large the restored state is, and
+//! `BENCH_SYNC_SERVICES` (default 2,000) how many Services the catalog sync registers. With 0 that part is left out.
 
+mod catalog_sync;
 mod changes;
 mod fleet;
 
@@ -27,6 +28,7 @@ pub(crate) fn measure() -> Vec<Row> {
     let clusters = setting("BENCH_FLEET", 200);
     let changes = setting("BENCH_CHANGES", 3);
     let keys = usize::try_from(setting("BENCH_RESTORE_KEYS", 1_000_000)).expect("a number of keys");
+    let services = setting("BENCH_SYNC_SERVICES", 2_000);
     let mut rows = Vec::new();
     if rounds > 0 {
         rows.extend(apply_to_ready(rounds));
@@ -39,6 +41,10 @@ pub(crate) fn measure() -> Vec<Row> {
     }
     if clusters > 0 {
         rows.extend(fleet::measure(clusters));
+    }
+    // Last, because Kubernetes is busy for a while with deleting its Services.
+    if services > 0 {
+        rows.extend(catalog_sync::measure(services));
     }
     rows
 }
