@@ -378,7 +378,7 @@ fn the_manifest_carries_names_subresources_columns_and_rules() {
             rules(&schema["properties"]["spec"]),
             rules(&spec["servers"])
         ),
-        (2, 12, 2)
+        (2, 24, 2)
     );
     let size = &spec["storage"]["properties"]["size"];
     assert_eq!((rules(&spec["extraArgs"]), rules(size)), (1, 1));
