@@ -24,6 +24,8 @@ pub use push::{Sink, SinkAddress};
 pub use statsd::Format;
 use unsent::Unsent;
 
+/// First part of the names in `/v1/agent/metrics`, and by default of those that are pushed.
+const PREFIX: &str = "consul";
 /// Length of a window in milliseconds.
 const WINDOW_MS: u64 = 10_000;
 /// Number of values of each sample from which Prometheus quantiles are computed; new values replace the oldest.
@@ -38,9 +40,9 @@ pub struct Settings {
     pub host: Option<String>,
     /// Whether `prometheus_retention_time` is positive.
     pub prometheus: bool,
-    /// First part of all names; may be empty. Key `metrics_prefix`. Default `consul`.
+    /// First part of the names that are pushed; may be empty. Key `metrics_prefix`. Default `consul`.
     pub prefix: String,
-    /// Which metrics are shown and pushed. Keys `prefix_filter` and `filter_default`. Default all.
+    /// Which metrics are pushed. Keys `prefix_filter` and `filter_default`. Default all.
     pub filter: Filter,
     /// Where metrics are pushed to. Default none.
     pub sinks: Vec<Sink>,
@@ -51,7 +53,7 @@ impl Default for Settings {
         Self {
             host: None,
             prometheus: false,
-            prefix: "consul".to_owned(),
+            prefix: PREFIX.to_owned(),
             filter: Filter::default(),
             sinks: Vec::new(),
         }
@@ -66,11 +68,20 @@ impl Settings {
         }
     }
 
-    /// The name that is shown, and that the filter sees.
+    /// The name that is pushed, and that the filter sees.
     fn full_name(&self, key: &Key) -> String {
+        self.prefixed(&self.with_host(key))
+    }
+
+    /// The name in the JSON of `/v1/agent/metrics`.
+    fn shown_name(&self, key: &Key) -> String {
+        format!("{PREFIX}.{}", self.with_host(key))
+    }
+
+    fn with_host(&self, key: &Key) -> String {
         match &self.host {
-            Some(host) if key.kind == Kind::Gauge => self.prefixed(&format!("{host}.{}", key.name)),
-            _ => self.prefixed(&key.name),
+            Some(host) if key.kind == Kind::Gauge => format!("{host}.{}", key.name),
+            _ => key.name.clone(),
         }
     }
 }
@@ -119,8 +130,6 @@ enum Kind {
 /// One metric.
 struct Metric {
     keeps_values: bool,
-    /// Whether the filter allows it.
-    is_shown: bool,
     /// Its kind, if it is pushed to a sink.
     pushed_as: Option<Kind>,
     state: Mutex<State>,
@@ -314,11 +323,11 @@ impl Metrics {
             counters: Vec::new(),
             samples: Vec::new(),
         };
-        for (key, metric) in self.metrics().iter().filter(|(_, metric)| metric.is_shown) {
+        for (key, metric) in self.metrics().iter() {
             let mut state = metric.state();
             if key.kind == Kind::Gauge {
                 summary.gauges.push(Gauge {
-                    name: self.settings.full_name(key),
+                    name: self.settings.shown_name(key),
                     value: state.gauge,
                     labels: key.labels.iter().cloned().collect(),
                 });
@@ -334,7 +343,7 @@ impl Metrics {
                 continue;
             }
             let aggregated = Aggregated {
-                name: self.settings.full_name(key),
+                name: self.settings.shown_name(key),
                 count: found.count,
                 rate: found.sum / (WINDOW_MS as f64 / 1000.0),
                 sum: found.sum,
@@ -359,9 +368,9 @@ impl Metrics {
         }
         let mut text = String::new();
         let mut last = String::new();
-        for (key, metric) in self.metrics().iter().filter(|(_, metric)| metric.is_shown) {
+        for (key, metric) in self.metrics().iter() {
             let state = metric.state();
-            let name = prometheus_name(&self.settings.prefixed(&key.name));
+            let name = prometheus_name(&format!("{PREFIX}.{}", key.name));
             if name != last {
                 let kind = match key.kind {
                     Kind::Gauge => "gauge",
@@ -411,10 +420,10 @@ impl Metrics {
         let key = Key::new(kind, name, labels);
         let mut metrics = self.metrics();
         let metric = metrics.entry(key).or_insert_with_key(|key| {
-            let is_shown = self.settings.filter.allows(&self.settings.full_name(key));
+            let is_pushed = !self.settings.sinks.is_empty()
+                && self.settings.filter.allows(&self.settings.full_name(key));
             Arc::new(Metric {
-                is_shown,
-                pushed_as: (is_shown && !self.settings.sinks.is_empty()).then_some(kind),
+                pushed_as: is_pushed.then_some(kind),
                 keeps_values: kind == Kind::Sample && self.settings.prometheus,
                 state: Mutex::default(),
             })
@@ -479,10 +488,7 @@ fn timestamp(unix_seconds: u64) -> String {
 
 fn prometheus_name(name: &str) -> String {
     let safe = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-    let start = name
-        .starts_with(|c: char| c.is_ascii_digit())
-        .then_some('_');
-    start.into_iter().chain(name.chars().map(safe)).collect()
+    name.chars().map(safe).collect()
 }
 
 fn prometheus_labels(labels: &[(String, String)]) -> Vec<String> {

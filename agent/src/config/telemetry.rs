@@ -19,13 +19,33 @@ pub(super) fn check(
 ) -> Settings {
     let retention = layer.prometheus_retention_time;
     let prefix = layer.metrics_prefix.clone();
-    Settings {
+    let settings = Settings {
         host: (layer.disable_hostname != Some(true)).then(|| machine.hostname.clone()),
         prometheus: retention.is_some_and(|GoDuration(time)| !time.is_zero()),
         prefix: prefix.unwrap_or_else(|| Settings::default().prefix),
         filter: filter(layer, warnings),
         sinks: sinks(layer, warnings),
+    };
+    let Filter {
+        allowed,
+        blocked,
+        blocks_others,
+    } = &settings.filter;
+    for (key, is_set) in [
+        (
+            "metrics_prefix",
+            settings.prefix != Settings::default().prefix,
+        ),
+        ("prefix_filter", !allowed.is_empty() || !blocked.is_empty()),
+        ("filter_default", *blocks_others),
+    ] {
+        if is_set {
+            warnings.push(format!(
+                "telemetry.{key} applies only to metrics that are pushed to a sink: unlike in Consul, it does not apply to /v1/agent/metrics"
+            ));
+        }
     }
+    settings
 }
 
 fn filter(layer: &TelemetryLayer, warnings: &mut Vec<String>) -> Filter {
@@ -147,6 +167,15 @@ mod tests {
             (
                 r#""statsite_address": "host:70000""#,
                 "it must be HOST:PORT",
+            ),
+            (r#""metrics_prefix": "a""#, "not apply to /v1/agent/metrics"),
+            (
+                r#""prefix_filter": ["-a"]"#,
+                "not apply to /v1/agent/metrics",
+            ),
+            (
+                r#""filter_default": false"#,
+                "not apply to /v1/agent/metrics",
             ),
             (r#""prefix_filter": ["ä"]"#, "must begin with either"),
             (r#""prefix_filter": [""]"#, "must begin with either"),

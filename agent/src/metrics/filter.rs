@@ -1,6 +1,6 @@
 //! Selects metrics by the prefix of their names, as go-metrics does. Pure.
 
-/// Which metrics are published. The default allows all.
+/// Which metrics are pushed. The default allows all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filter {
     /// Prefixes of the `+` rules of `prefix_filter`.
@@ -12,7 +12,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Whether the metric with this full name is published. The longest prefix decides; of two equal ones, the block.
+    /// Whether the metric with this full name is pushed. The longest prefix decides; of two equal ones, the block.
     pub(super) fn allows(&self, name: &str) -> bool {
         let longest = |prefixes: &[String]| {
             let matching = prefixes.iter().filter(|prefix| name.starts_with(*prefix));

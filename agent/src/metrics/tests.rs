@@ -142,7 +142,7 @@ consul_raft_commit_time_count 1000
 }
 
 #[test]
-fn prefix_and_filter_apply_to_every_output() {
+fn prefix_and_filter_apply_only_to_what_is_pushed() {
     let (_, metrics) = metrics(Settings {
         host: Some("h".into()),
         prometheus: true,
@@ -164,13 +164,16 @@ fn prefix_and_filter_apply_to_every_output() {
     metrics.gauge("up", &[], 1.0);
     metrics.gauge("rpc.open", &[], 1.0);
     let shown = summary(&metrics);
-    for (kind, name) in [("Counters", "1dc.rpc.request"), ("Gauges", "1dc.h.up")] {
-        assert_eq!(shown[kind].as_array().unwrap().len(), 1, "{shown}");
-        assert_eq!(shown[kind][0]["Name"], name);
+    for (kind, count, first) in [
+        ("Counters", 3, "consul.other"),
+        ("Gauges", 2, "consul.h.rpc.open"),
+    ] {
+        assert_eq!(shown[kind].as_array().unwrap().len(), count, "{shown}");
+        assert_eq!(shown[kind][0]["Name"], first);
     }
     let text = metrics.prometheus().unwrap();
-    let values: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
-    assert_eq!(values, ["_1dc_up 1", "_1dc_rpc_request 1"]);
+    let values = text.lines().filter(|line| line.starts_with("consul_"));
+    assert_eq!(values.count(), 5, "{text}");
     let pushed = metrics.take_unsent().into_iter().map(|(key, _)| key.name);
     assert_eq!(pushed.collect::<Vec<_>>(), ["up", "rpc.request"]);
     assert_eq!(metrics.take_unsent(), []);

@@ -9,6 +9,7 @@ pub(super) const GENERAL: &[&str] = &[
     "A `POST` like that of a form is refused with 403 if a [web page of another origin](security.md#threat-model) sends it.",
     "Requests beyond a [limit](limits.md) are refused at once with 429 or 503 and `Retry-After`.",
     "`limits.request_limits` and `limits.rpc_rate` refuse requests with Consul's codes and texts. Consul's agents then retry for up to 7 s; these do not.",
+    "`metrics_prefix`, `prefix_filter` and `filter_default` apply only to [pushed metrics](statsd.md#names-and-filters). Consul also applies them to `/v1/agent/metrics`.",
     "The Enterprise parameters `ns` and `partition` are refused, and `segment` has no effect.",
     "`retry_join` takes the providers [`aws`, `gce` and `azure`](cloud-auto-join.md), and `k8s`, which finds pods with the service account of the agent's own pod. Other providers are refused: use addresses, or a DNS name that resolves to the servers.",
     "`retry_join` keeps retrying while only the agent itself responds. For Consul, reaching its own address is a join.",

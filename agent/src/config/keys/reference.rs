@@ -29,11 +29,22 @@ A key includes everything below it. Keys outside this list are errors.
 | --- | --- |
 ";
 
+/// Keys that Consul also applies to `/v1/agent/metrics`.
+const PUSH_ONLY: [&str; 4] = [
+    "telemetry.filter_default",
+    "telemetry.metrics_prefix",
+    "telemetry.prefix_filter",
+    "telemetry.statsite_prefix",
+];
+
 /// The page.
 pub(crate) fn page() -> String {
     let mut page = HEAD.to_owned();
     for (key, effect) in KEYS {
-        let text = describe(key, *effect);
+        let mut text = describe(key, *effect);
+        if PUSH_ONLY.contains(key) {
+            text.push_str(", only for [pushed metrics](statsd.md#names-and-filters): it does not apply to `/v1/agent/metrics`");
+        }
         // Writing to a string cannot fail.
         let _ = writeln!(page, "| `{key}` | {text} |");
     }
