@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use agent_cloud::{Arguments, Search};
-use agent_env::Env;
+use agent_env::{Env, Random};
 use agent_types::go_bool;
 
 mod kubernetes;
@@ -31,6 +31,9 @@ const OTHERS: [&str; 13] = [
 /// What to use in place of a provider that is not supported.
 const ALTERNATIVE: &str = "use addresses, a DNS name that resolves to the servers, or one of the providers aws, azure, gce and k8s";
 
+/// Most addresses of one search that are joined. One answer is enough, and each takes a connection.
+const ADDRESSES_MAX: usize = 64;
+
 /// What an entry asks for.
 enum Provider {
     Kubernetes(PodQuery),
@@ -45,6 +48,19 @@ pub(crate) fn has_provider(entry: &str) -> bool {
 /// Whether an entry has credentials, so that no message may quote it.
 pub(crate) fn has_secret(entry: &str) -> bool {
     Arguments::has_secret(entry)
+}
+
+/// Checks an address of `agent join`, which has no providers.
+///
+/// # Errors
+/// It has the arguments of a provider. The message does not quote them.
+pub(crate) fn check_address(address: &str) -> Result<(), &'static str> {
+    match address.contains('=') {
+        true => Err(
+            "the address must be HOST or HOST:PORT: to search with a provider, put the entry into retry_join or retry_join_wan",
+        ),
+        false => Ok(()),
+    }
 }
 
 /// The entries for logs and the API, without secrets.
@@ -69,10 +85,19 @@ pub(crate) fn check(entry: &str) -> Result<(), String> {
     parse(entry).map(drop)
 }
 
-/// The addresses that an entry stands for now: itself, or those that its provider lists. Errors are logged.
-pub(crate) async fn addresses(env: &Env, entry: &str) -> Vec<String> {
+/// Says which arguments of an entry are ignored, without their values.
+pub(crate) fn warnings(entry: &str) -> Vec<String> {
+    match parse(entry) {
+        Ok(Provider::Cloud(search)) => search.warnings,
+        _ => Vec::new(),
+    }
+}
+
+/// The addresses that an entry stands for now: itself, or those that its provider lists. `None` if the search fails,
+/// which is logged.
+pub(crate) async fn addresses(env: &Env, entry: &str) -> Option<Vec<String>> {
     if !has_provider(entry) {
-        return vec![entry.to_owned()];
+        return Some(vec![entry.to_owned()]);
     }
     let provider = Arguments::parse(entry)
         .ok()
@@ -81,15 +106,28 @@ pub(crate) async fn addresses(env: &Env, entry: &str) -> Vec<String> {
     // Boxed, because the task that joins lives as long as the agent.
     match Box::pin(ask_provider(env, entry)).await {
         Ok(found) => {
+            let found = sample(found, &*env.random);
             let servers = found.join(" ");
             tracing::info!(target: "agent", "Discovered servers: provider={provider} servers={servers:?}");
-            found
+            Some(found)
         }
         Err(error) => {
             tracing::error!(target: "agent", error, "Cannot discover servers: provider={provider}");
-            Vec::new()
+            None
         }
     }
+}
+
+/// Keeps at most [`ADDRESSES_MAX`] addresses. They are random, so that each attempt tries others.
+fn sample(mut addresses: Vec<String>, random: &dyn Random) -> Vec<String> {
+    if addresses.len() > ADDRESSES_MAX {
+        for at in 0..ADDRESSES_MAX {
+            let other = at + random.below((addresses.len() - at) as u64) as usize;
+            addresses.swap(at, other);
+        }
+        addresses.truncate(ADDRESSES_MAX);
+    }
+    addresses
 }
 
 async fn ask_provider(env: &Env, entry: &str) -> Result<Vec<String>, String> {
@@ -244,6 +282,58 @@ mod tests {
             let error = check(entry).unwrap_err();
             assert!(error.starts_with(wanted), "{entry}: {error}");
             assert!(!error.contains("hidden"), "{error}");
+        }
+    }
+
+    #[test]
+    fn long_lists_are_sampled_anew_each_time() {
+        let random = agent_env::SeededRandom::new(1);
+        let all: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
+        let kept = || std::collections::BTreeSet::from_iter(sample(all.clone(), &random));
+        let (first, second) = (kept(), kept());
+        assert_eq!((first.len(), second.len()), (64, 64));
+        assert_ne!(first, second);
+        assert_eq!(sample(all[..64].to_vec(), &random), all[..64]);
+    }
+
+    #[test]
+    fn arguments_that_consul_ignores_are_warnings_without_values() {
+        for (entry, wanted) in [
+            (
+                "aws tag_key=k ecs_family=hidden",
+                "ecs_cluster and ecs_family are ignored",
+            ),
+            ("aws tag_key=k service=hidden", "service is ignored"),
+            ("aws tag_key=k addr_type=hidden", "addr_type is ignored"),
+            (
+                "aws tag_key=k service=ecs addr_type=public_v4",
+                "addr_type is ignored",
+            ),
+            (
+                "aws tag_key=k secret_access_key=hidden",
+                "the credentials are ignored",
+            ),
+            (
+                "aws tag_key=k session_token=hidden",
+                "the credentials are ignored",
+            ),
+            (
+                "azure tag_name=a tag_value=b msft_telemetry_opt_in=true",
+                "msft_telemetry_opt_in is ignored",
+            ),
+        ] {
+            let text = format!("data_dir = \"/d\"\nretry_join = [\"provider={entry}\"]");
+            let warnings = crate::config::tests::load_text("a.hcl", &text)
+                .unwrap()
+                .warnings;
+            let [warning] = &warnings[..] else {
+                panic!("{entry}: {warnings:?}")
+            };
+            assert!(warning.starts_with("retry_join: provider="), "{warning}");
+            assert!(
+                warning.contains(wanted) && !warning.contains("hidden"),
+                "{warning}"
+            );
         }
     }
 }

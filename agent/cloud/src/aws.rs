@@ -43,36 +43,46 @@ enum Service {
 }
 
 impl Search {
-    pub(crate) fn new(mut arguments: Arguments) -> Result<Self, String> {
+    pub(crate) fn new(
+        mut arguments: Arguments,
+        warnings: &mut Vec<&'static str>,
+    ) -> Result<Self, String> {
         let region = arguments
             .take("region")
             .map(|text| region("region", &text))
             .transpose()?;
         let (key, value) = (arguments.take("tag_key"), arguments.take("tag_value"));
-        let address_type = ec2::AddressType::parse(arguments.take("addr_type").as_deref())?;
+        let address_type = ec2::AddressType::parse(arguments.take("addr_type").as_deref());
         let (cluster, family) = (arguments.take("ecs_cluster"), arguments.take("ecs_family"));
         let service = arguments.take("service");
         let keys = arguments.take_pair("access_key_id", "secret_access_key");
         let (token, endpoint) = (arguments.take("session_token"), arguments.take_endpoint()?);
         // First, because a misspelled name also leaves an argument missing.
         arguments.finish()?;
-        let service = match service.as_deref() {
-            None | Some("ec2") if cluster.is_some() || family.is_some() => {
-                return Err("ecs_cluster and ecs_family need service=ecs".to_owned());
+        let service = if service.as_deref() == Some("ecs") {
+            if address_type != Some(ec2::AddressType::PrivateV4) {
+                warnings.push("addr_type is ignored: service=ecs has only private_v4");
             }
-            None | Some("ec2") => Service::Ec2(address_type),
-            Some("ecs") if address_type == ec2::AddressType::PrivateV4 => {
-                Service::Ecs { cluster, family }
+            Service::Ecs { cluster, family }
+        } else {
+            if service.is_some_and(|name| name != "ec2") {
+                warnings.push("service is ignored, and ec2 is used: it must be ec2 or ecs");
             }
-            Some("ecs") => return Err("service=ecs has only addr_type=private_v4".to_owned()),
-            Some(_) => return Err("service must be ec2 or ecs".to_owned()),
+            if cluster.is_some() || family.is_some() {
+                warnings.push("ecs_cluster and ecs_family are ignored: they need service=ecs");
+            }
+            if address_type.is_none() {
+                warnings.push("addr_type is ignored, and private_v4 is used: it must be private_v4, public_v4 or public_v6");
+            }
+            Service::Ec2(address_type.unwrap_or(ec2::AddressType::PrivateV4))
         };
-        let keys = match (keys?, token) {
-            (Some((key, secret)), token) => Some(credentials::credentials(key, secret, token)),
-            (None, Some(_)) => {
-                return Err("session_token needs access_key_id and secret_access_key".to_owned());
+        let keys = match (keys, token) {
+            (Ok(Some((key, secret))), token) => Some(credentials::credentials(key, secret, token)),
+            (Ok(None), None) => None,
+            _ => {
+                warnings.push("the credentials are ignored, and the default ones are used: set both access_key_id and secret_access_key");
+                None
             }
-            (None, None) => None,
         };
         let key = key.ok_or("set tag_key and tag_value to the tag of the servers")?;
         let tag = Tag {
@@ -167,7 +177,7 @@ async fn own_region(context: &Context<'_>) -> Result<String, String> {
         Some(url) => region_of_task(context, &url).await,
         None => {
             let metadata = InstanceMetadata::new(context.env, &context.transport);
-            async { metadata?.region(&context.retries).await }.await
+            async { metadata?.region(&context.retries.without_connects()).await }.await
         }
     };
     let configured = || (context.env)("AWS_REGION").or_else(|| (context.env)("AWS_DEFAULT_REGION"));

@@ -61,7 +61,10 @@ struct IpProperties {
 }
 
 impl Search {
-    pub(crate) fn new(mut arguments: Arguments) -> Result<Self, String> {
+    pub(crate) fn new(
+        mut arguments: Arguments,
+        warnings: &mut Vec<&'static str>,
+    ) -> Result<Self, String> {
         let subscription = arguments.take("subscription_id");
         let identity = Identity {
             tenant: arguments.take("tenant_id"),
@@ -76,9 +79,7 @@ impl Search {
         );
         arguments.finish()?;
         if telemetry.is_some_and(|text| !text.eq_ignore_ascii_case("false")) {
-            return Err(
-                "msft_telemetry_opt_in can only be false: this agent sends no telemetry".to_owned(),
-            );
+            warnings.push("msft_telemetry_opt_in is ignored: this agent sends no telemetry");
         }
         let selection = match (tag?, scale_set?) {
             (Some((name, value)), None) => Selection::Tag { name, value },

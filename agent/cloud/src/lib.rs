@@ -40,7 +40,11 @@ pub fn variable(env: Variables<'_>, name: &str) -> Option<String> {
 }
 
 /// Which instances of which cloud to join.
-pub struct Search(Cloud);
+pub struct Search {
+    cloud: Cloud,
+    /// Which arguments are ignored, as go-discover ignores them.
+    pub warnings: Vec<String>,
+}
 
 enum Cloud {
     Aws(aws::Search),
@@ -51,16 +55,19 @@ enum Cloud {
 impl Search {
     /// Checks the arguments of a provider. `None` if it is not `aws`, `azure` or `gce`. Sends nothing.
     pub fn new(provider: &str, arguments: Arguments) -> Option<Result<Self, String>> {
+        let mut ignored = Vec::new();
         let cloud = match provider {
-            "aws" => aws::Search::new(arguments).map(Cloud::Aws),
-            "azure" => azure::Search::new(arguments).map(Cloud::Azure),
+            "aws" => aws::Search::new(arguments, &mut ignored).map(Cloud::Aws),
+            "azure" => azure::Search::new(arguments, &mut ignored).map(Cloud::Azure),
             "gce" => gce::Search::new(arguments).map(Cloud::Gce),
             _ => return None,
         };
+        let placed = |why: &str| format!("provider={provider}: {why}");
+        let warnings = ignored.into_iter().map(placed).collect();
         Some(
             cloud
-                .map(Self)
-                .map_err(|why| format!("provider={provider}: {why}")),
+                .map(|cloud| Self { cloud, warnings })
+                .map_err(|why| placed(&why)),
         )
     }
 
@@ -85,7 +92,7 @@ impl Search {
 
     async fn run(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, String> {
         let search = async {
-            match &self.0 {
+            match &self.cloud {
                 Cloud::Aws(search) => search.addresses(context).await,
                 Cloud::Azure(search) => search.addresses(context).await,
                 Cloud::Gce(search) => search.addresses(context).await,

@@ -58,11 +58,20 @@ impl Retries {
         connects: true,
         more_statuses: &[],
     };
-    /// For `retry_join`, which begins again after its own interval.
+    /// For `retry_join`, which begins again after its own interval. A request that times out is sent once more, and both
+    /// fit into the time of a search.
     pub(crate) const DISCOVERY: Self = Self {
-        time_max: Duration::from_secs(15),
-        ..Self::COMMAND
+        time_max: Duration::from_secs(30),
+        ..Self::JOB
     };
+
+    /// For a server that may not exist, and that has an alternative.
+    pub(crate) fn without_connects(self) -> Self {
+        Self {
+            connects: false,
+            ..self
+        }
+    }
 
     /// Repeats a request until it has a final answer, or until the time is over.
     ///
@@ -224,5 +233,23 @@ mod tests {
         assert!(pauses[0] >= FIRST_PAUSE / 2 && pauses[0] <= FIRST_PAUSE);
         assert!(pauses[5] >= PAUSE_MAX / 2, "{pauses:?}");
         assert!(pauses.iter().all(|pause| *pause <= PAUSE_MAX), "{pauses:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn discovery_repeats_failed_connections_and_timeouts() {
+        for (stage, takes) in [
+            (Stage::Connecting, Duration::ZERO),
+            (Stage::Connected, crate::api::TIME_MAX),
+        ] {
+            let began = Instant::now();
+            let send = || async move {
+                sleep(takes).await;
+                let text = String::new();
+                Err(NoAnswer { stage, text })
+            };
+            let error = Retries::DISCOVERY.run(send).await.err().expect("no answer");
+            assert!(error.contains("attempts"), "{error}");
+            assert!(began.elapsed() < crate::SEARCH_TIME_MAX);
+        }
     }
 }

@@ -83,7 +83,7 @@ pub(crate) async fn search_at(
         retries: Retries {
             first_pause: Duration::from_millis(1),
             time_max: Duration::from_secs(600),
-            ..Retries::DISCOVERY
+            ..Retries::DISCOVERY.without_connects()
         },
         clock: &FixedClock,
         env: &env,

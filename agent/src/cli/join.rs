@@ -4,6 +4,7 @@ use clap::Parser;
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io, flags};
+use crate::discovery;
 
 /// Joins an agent to the cluster of the given members.
 #[derive(Parser)]
@@ -28,6 +29,11 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let mut joined = 0;
     for address in &flags.addresses {
+        // Not sent, because an agent of an earlier release would log it.
+        if let Err(why) = discovery::check_address(address) {
+            io.fail(format!("Error joining: {why}"));
+            continue;
+        }
         let done = match flags::on(flags.wan) {
             true => client.join_wan(address).await,
             false => client.join(address).await,

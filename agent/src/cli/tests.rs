@@ -158,6 +158,11 @@ fn join_counts_and_names_what_failed() {
         bad("join x", &[(500, "refused")]),
         "Error joining address 'x': Unexpected response code: 500 (refused)\nFailed to join any nodes.\n"
     );
+    let refused = bad("join secret_access_key=hidden", &[]);
+    assert!(
+        refused.contains("retry_join") && !refused.contains("hidden"),
+        "{refused}"
+    );
     assert!(bad("join", &[]).starts_with("At least one address to join must be specified.\n"));
 }
 

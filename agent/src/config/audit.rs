@@ -1,13 +1,18 @@
 //! The block `audit`. Pure.
+//!
+//! Mistakes in it are warnings, because agents of release 0.2.0 start with any content.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::build::{HOUR, invalid, path, within};
+use serde::Deserialize as _;
+
+use super::LogRotation;
+use super::build::{HOUR, path, within};
 use super::entries::items;
-use super::layer::{AuditSinkLayer, Layer, Merge as _, Number};
-use super::{Error, LogRotation};
-use agent_types::document::{Entry, Node, Value};
+use super::keys::{Effect, Finding};
+use super::layer::{AuditLayer, AuditSinkLayer, Layer, Merge as _, Number};
+use agent_types::document::{Entry, Node, Position, Value};
 use agent_types::duration::GoDuration;
 
 /// Most sinks. Each has a thread and a queue.
@@ -26,73 +31,109 @@ pub struct AuditSink {
     pub rotation: LogRotation,
 }
 
-/// Makes one list of the `sink` blocks of a file, because the parser refuses a repeated key.
-pub(super) fn join_sink_blocks(root: &mut Node) {
+/// Removes the `audit` blocks from the tree of a file, and reads them. Adds the keys that cannot be read to `found`.
+pub(super) fn extract(root: &mut Node, file: &str, found: &mut Vec<Finding>) -> AuditLayer {
+    let mut layer = AuditLayer::default();
     let Value::Object(keys) = &mut root.value else {
-        return;
+        return layer;
     };
-    for audit in keys
-        .iter_mut()
-        .filter(|entry| entry.key.eq_ignore_ascii_case("audit"))
-    {
-        let Value::Object(entries) = &mut audit.node.value else {
-            continue;
-        };
-        let sinks: Vec<Entry> = entries
-            .extract_if(.., |entry| entry.key.eq_ignore_ascii_case("sink"))
-            .collect();
-        let Some((key, at)) = sinks.first().map(|first| (first.key.clone(), first.at)) else {
-            continue;
-        };
-        let value = Value::List(
-            sinks
-                .into_iter()
-                .flat_map(|sink| items(sink.node))
-                .collect(),
-        );
-        entries.push(Entry {
-            key,
-            at,
-            node: Node { at, value },
-        });
+    let blocks = keys.extract_if(.., |entry| entry.key.eq_ignore_ascii_case("audit"));
+    for block in blocks.collect::<Vec<_>>() {
+        for entry in entries_of(block.node, "audit", found) {
+            let name = format!("audit.{}", entry.key.to_ascii_lowercase());
+            match (name.as_str(), &entry.node.value) {
+                (_, Value::Null) => {}
+                ("audit.enabled", Value::Bool(enabled)) => layer.enabled = Some(*enabled),
+                ("audit.enabled", _) => found.push(ignored(
+                    &name,
+                    entry.at,
+                    "it must be true or false, without quotes",
+                )),
+                ("audit.sink", _) => {
+                    for sink in entries_of(entry.node, &name, found) {
+                        let read = AuditSinkLayer::deserialize(&sink.node).map_err(|error| {
+                            format!("{file}:{}: {error}", error.at.unwrap_or(sink.at))
+                        });
+                        layer.sink.push((sink.key, read));
+                    }
+                }
+                _ => found.push(ignored(
+                    &name,
+                    entry.at,
+                    "the keys of audit are enabled and sink",
+                )),
+            }
+        }
+    }
+    layer
+}
+
+/// The entries of a block, or of a list of blocks.
+fn entries_of(node: Node, name: &str, found: &mut Vec<Finding>) -> Vec<Entry> {
+    let mut all = Vec::new();
+    for block in items(node) {
+        match block.value {
+            Value::Object(entries) => all.extend(entries),
+            Value::Null => {}
+            _ => found.push(ignored(name, block.at, "it must be a block")),
+        }
+    }
+    all
+}
+
+fn ignored(name: &str, at: Position, why: &'static str) -> Finding {
+    Finding {
+        name: name.to_owned(),
+        at: Some(at),
+        effect: Effect::Warned(why),
     }
 }
 
-/// The sinks; none if the audit log is disabled.
-pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Result<Vec<AuditSink>, Error> {
+/// The usable sinks; none if the audit log is disabled.
+pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Vec<AuditSink> {
     if layer.audit.enabled != Some(true) {
-        return Ok(Vec::new());
+        return Vec::new();
     }
-    let mut merged = BTreeMap::<&str, AuditSinkLayer>::new();
-    for (name, sink) in layer.audit.sink.iter().flatten() {
-        merged.entry(name).or_default().overlay(sink.clone());
-    }
-    if merged.is_empty() {
-        warnings.push(
-            "audit.enabled has no effect here: add a block sink \"NAME\" { path = \"FILE\" }"
-                .into(),
-        );
-    }
-    if merged.len() > SINKS_MAX {
-        return invalid(format!("audit.sink: at most {SINKS_MAX} sinks are allowed"));
+    let mut merged = BTreeMap::<&str, Result<AuditSinkLayer, String>>::new();
+    for (name, later) in &layer.audit.sink {
+        let earlier = merged
+            .entry(name)
+            .or_insert_with(|| Ok(AuditSinkLayer::default()));
+        match (earlier, later.clone()) {
+            (Ok(earlier), Ok(later)) => earlier.overlay(later),
+            (earlier, Err(why)) => *earlier = Err(why),
+            (Err(_), Ok(_)) => {}
+        }
     }
     let mut paths = Vec::from_iter(path(layer.log_file.as_deref()));
     let mut sinks = Vec::new();
     for (name, sink) in merged {
-        let sink = check_sink(name, &sink)?;
-        if paths.contains(&sink.path) {
-            return invalid(format!(
-                "audit.sink {name:?}: the log or another sink has the same path: give it a file of its own"
-            ));
-        }
-        paths.push(sink.path.clone());
-        sinks.push(sink);
+        let why = match sink.and_then(|sink| check_sink(name, &sink)) {
+            Err(why) => why,
+            Ok(sink) if paths.contains(&sink.path) => {
+                "the log or another sink has the same path: give it a file of its own".to_owned()
+            }
+            Ok(_) if sinks.len() == SINKS_MAX => format!("at most {SINKS_MAX} sinks are allowed"),
+            Ok(sink) => {
+                paths.push(sink.path.clone());
+                sinks.push(sink);
+                continue;
+            }
+        };
+        warnings.push(format!(
+            "audit.sink {name:?} is ignored, and gets no records: {why}"
+        ));
     }
-    Ok(sinks)
+    if sinks.is_empty() {
+        warnings.push(
+            "audit.enabled has no effect here, and no request is recorded: add a valid block sink \"NAME\" { path = \"FILE\" }"
+                .into(),
+        );
+    }
+    sinks
 }
 
-fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, Error> {
-    let place = format!("audit.sink {name:?}");
+fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, String> {
     for (key, value, only) in [
         ("type", &sink.kind, "file"),
         ("format", &sink.format, "json"),
@@ -103,29 +144,24 @@ fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, Error> {
         ),
     ] {
         if let Some(other) = value.as_deref().filter(|value| *value != only) {
-            return invalid(format!("{place}: {key} must be {only:?}, not {other:?}"));
+            return Err(format!("{key} must be {only:?}, not {other:?}"));
         }
     }
     let Some(path) = path(sink.path.as_deref().filter(|text| !text.ends_with('/'))) else {
-        return invalid(format!(
-            "{place}: path must name a file, such as \"/var/log/consul/audit.json\""
-        ));
+        return Err(
+            "path must name a file, such as \"/var/log/consulcluster-agent/audit.json\"".to_owned(),
+        );
     };
     let mode = sink.mode.as_deref().unwrap_or("0600");
     // The agent must be able to open the file again.
     let is_usable = |mode: &u32| *mode <= 0o777 && mode & 0o200 != 0;
     let Some(mode) = u32::from_str_radix(mode, 8).ok().filter(is_usable) else {
-        return invalid(format!(
-            "{place}: mode must be octal permissions that let the owner write, such as \"0640\", not {mode:?}"
+        return Err(format!(
+            "mode must be octal permissions that let the owner write, such as \"0640\", not {mode:?}"
         ));
     };
-    let max_bytes = within(
-        &format!("{place}: rotate_bytes"),
-        sink.rotate_bytes,
-        0,
-        0,
-        i64::MAX,
-    )?;
+    let max_bytes = within("rotate_bytes", sink.rotate_bytes, 0, 0, i64::MAX)
+        .map_err(|error| error.to_string())?;
     let max_files = sink.rotate_max_files.map_or(0, |Number(files)| files);
     let interval = match sink.rotate_duration {
         Some(GoDuration(interval)) if !interval.is_zero() => Some(interval),
@@ -189,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_sink_and_the_remedy() {
+    fn unusable_sink_is_skipped_with_a_remedy() {
         for (settings, wanted) in [
             (
                 r#""path": "/a", "type": "tcp""#,
@@ -201,6 +237,8 @@ mod tests {
             ),
             (r#""path": "/a/""#, "path must name a file"),
             ("", "path must name a file"),
+            (r#""path": "/a", "nme": 1"#, "invalid config key nme"),
+            (r#""path": "/a", "mode": 600"#, "mode: expected a string"),
             (r#""path": "/a", "mode": "rw""#, "mode must be octal"),
             (r#""path": "/a", "mode": "0400""#, "mode must be octal"),
             (
@@ -213,13 +251,51 @@ mod tests {
             ),
         ] {
             let more = format!(
-                r#", "log_file": "/log", "audit": {{"enabled": true, "sink": {{"s": {{{settings}}}}}}}"#
+                r#", "log_file": "/log", "audit": {{"enabled": true, "sink": {{"s": {{{settings}}}, "t": {{"path": "/t"}}}}}}"#
             );
-            let error = load_with(&more).unwrap_err().to_string();
-            assert!(error.starts_with("a.json:1:"), "{error}");
+            let loaded = load_with(&more).unwrap();
+            assert_eq!(loaded.config.audit.len(), 1, "{settings}");
+            let [warning] = &loaded.warnings[..] else {
+                panic!("{settings}: {:?}", loaded.warnings)
+            };
             assert!(
-                error.contains(&format!("audit.sink \"s\": {wanted}")),
-                "{error}"
+                warning.starts_with("audit.sink \"s\" is ignored"),
+                "{warning}"
+            );
+            assert!(warning.contains(wanted), "{warning}");
+            let disabled = load_with(&more.replace("true", "false")).unwrap();
+            assert_eq!(
+                (disabled.config.audit.len(), disabled.warnings.len()),
+                (0, 0)
+            );
+        }
+    }
+
+    #[test]
+    fn no_content_of_the_block_stops_the_agent() {
+        let sinks = (0..9).map(|n| format!("sink \"{n}\" {{ path = \"/{n}\" }}\n"));
+        let nine = format!(
+            "audit {{\n enabled = true\n {} }}",
+            sinks.collect::<String>()
+        );
+        for (block, sinks, wanted) in [
+            ("audit = true", 0, "it must be a block"),
+            ("audit { sink = 1 }", 0, "it must be a block"),
+            ("audit { enabled = \"true\" }", 0, "true or false"),
+            ("audit { enabled = false, other = 1 }", 0, "audit.other"),
+            (
+                "audit { enabled = false }\naudit { enabled = true }",
+                0,
+                "no request is recorded",
+            ),
+            (nine.as_str(), 8, "at most 8 sinks"),
+        ] {
+            let loaded = load_text("a.hcl", &format!("data_dir = \"/d\"\n{block}")).unwrap();
+            assert_eq!(loaded.config.audit.len(), sinks, "{block}");
+            assert!(
+                loaded.warnings.concat().contains(wanted),
+                "{:?}",
+                loaded.warnings
             );
         }
     }

@@ -226,7 +226,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         tls,
         dns: super::dns::check(&layer, ports.dns)?,
         ports,
-        retry_join: check_join("retry_join", &layer.retry_join)?,
+        retry_join: check_join("retry_join", &layer.retry_join, warnings)?,
         retry_interval: check_retry(&layer)?,
         retry_max: within("retry_max", layer.retry_max, 0, 0, u32::MAX.into())?,
         disable_remote_exec: layer.disable_remote_exec.unwrap_or(true),
@@ -270,7 +270,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         rates: super::rates::check(&layer.limits)?,
         telemetry: super::telemetry::check(&layer.telemetry, machine, warnings),
         log: check_log(&layer, dev)?,
-        audit: super::audit::check(&layer, warnings)?,
+        audit: super::audit::check(&layer, warnings),
         pid_file: path(layer.pid_file.as_deref()),
         tagged_addresses: layer.tagged_addresses.clone(),
         services: services::services(&layer)?,
@@ -499,7 +499,11 @@ fn single_address<T: Copy>(kind: &str, found: &[T]) -> Result<T, Error> {
     }
 }
 
-pub(super) fn check_join(key: &str, addresses: &[String]) -> Result<Vec<String>, Error> {
+pub(super) fn check_join(
+    key: &str,
+    addresses: &[String],
+    warnings: &mut Vec<String>,
+) -> Result<Vec<String>, Error> {
     for address in addresses {
         if address.trim().is_empty() {
             return invalid(format!("{key} has an empty address"));
@@ -510,6 +514,11 @@ pub(super) fn check_join(key: &str, addresses: &[String]) -> Result<Vec<String>,
         if let Err(why) = discovery::check(address) {
             return invalid(format!("{key}: {why}"));
         }
+        warnings.extend(
+            discovery::warnings(address)
+                .iter()
+                .map(|why| format!("{key}: {why}")),
+        );
     }
     Ok(addresses.to_vec())
 }

@@ -149,8 +149,8 @@ pub(super) fn parse(
         Format::Hcl => document::parse(&file.text),
     }
     .map_err(error)?;
-    let found = keys::apply(&mut root).map_err(error)?;
-    super::audit::join_sink_blocks(&mut root);
+    let mut found = keys::apply(&mut root).map_err(error)?;
+    let audit = super::audit::extract(&mut root, &file.name, &mut found);
     let config_entries = entries::extract(&mut root).map_err(error)?;
     let mut layer = Layer::deserialize(&root).map_err(|first| {
         let mut others = keys::unknown(&root, "");
@@ -162,6 +162,7 @@ pub(super) fn parse(
         };
         with_unknown_keys(error(first), meant, &others)
     })?;
+    layer.audit = audit;
     layer.config_entries = config_entries;
     places::mark_definitions(&mut layer, &file.name, &root);
     places.add(&file.name, &root);

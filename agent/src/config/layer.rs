@@ -206,8 +206,9 @@ layers! {
     }
     AuditLayer {
         enabled: Option<bool>,
-        // HCL has one map for each block.
-        sink: Vec<BTreeMap<String, AuditSinkLayer>>,
+        // Each block by its label, or why it cannot be read. See `audit::extract`.
+        #[serde(skip)]
+        sink: Vec<(String, Result<AuditSinkLayer, String>)>,
     }
     AuditSinkLayer {
         delivery_guarantee: Option<String>,

@@ -58,7 +58,7 @@ pub(super) fn check(
     Ok(Wan {
         bind: address("serf_wan", &layer.serf_wan)?.unwrap_or(bind),
         advertise: advertise_wan.unwrap_or(advertise),
-        retry_join: check_join("retry_join_wan", &layer.retry_join_wan)?,
+        retry_join: check_join("retry_join_wan", &layer.retry_join_wan, warnings)?,
         retry_interval: at_least(
             "retry_interval_wan",
             layer.retry_interval_wan,

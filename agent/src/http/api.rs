@@ -112,6 +112,7 @@ api_of_node! {
     async fn save(&self, stale: bool) -> Result<Snapshot, NodeError>;
     fn for_datacenter(&self, datacenter: &str) -> Self;
     fn with_token(&self, secret: &str) -> Self;
+    fn for_audit(&self, secret: &str) -> Self;
     fn as_agent(&self) -> Self;
     fn set_token(&self, of: TokenUse, secret: &str) -> Result<(), NodeError>;
     fn secret(&self) -> String;

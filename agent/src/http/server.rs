@@ -267,7 +267,7 @@ impl<A: Api> Server<A> {
         // Allocated only if debug logs are enabled.
         let logged = tracing::enabled!(target: "http", tracing::Level::DEBUG).then(|| {
             let path = head.target.split('?').next().unwrap_or_default();
-            Box::new((head.method.clone(), path.to_owned()))
+            Box::new((head.method.clone(), audit::path_for_log(path)))
         });
         let of_api = head.target.starts_with("/v1/");
         let policy = self.settings().default_policy;

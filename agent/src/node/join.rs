@@ -7,6 +7,7 @@ use futures::future::join_all;
 use tokio::sync::watch;
 
 use super::Node;
+use crate::config::Bootstrap;
 use crate::discovery;
 use agent_gossip::{Gossip, Status};
 
@@ -43,6 +44,8 @@ pub(super) struct Answers {
     pub(super) others: usize,
     /// Whether this node did.
     pub(super) own: bool,
+    /// Whether a provider could not be searched, so that some addresses are unknown.
+    pub(super) has_failed_search: bool,
 }
 
 impl Node {
@@ -72,14 +75,17 @@ impl Node {
         };
         // Each by itself, so that a slow provider does not delay the other entries.
         let attempts = addresses.iter().map(|entry| async move {
-            let found = discovery::addresses(&self.inner.env, entry).await;
-            join_all(found.into_iter().map(join)).await.concat()
+            let found = discovery::addresses(&self.inner.env, entry).await?;
+            Some(join_all(found.into_iter().map(join)).await.concat())
         });
-        let nodes = join_all(attempts).await.concat();
+        let results = join_all(attempts).await;
+        let has_failed_search = results.contains(&None);
+        let nodes: Vec<_> = results.into_iter().flatten().flatten().collect();
         let own = gossip.local().id;
         Answers {
             others: nodes.iter().filter(|id| **id != own).count(),
             own: nodes.contains(&own),
+            has_failed_search,
         }
     }
 
@@ -93,8 +99,8 @@ impl Node {
         self.join_all(pool, addresses).await
     }
 
-    /// Contacts the known members and the `retry_join` addresses once, reports that in `join_attempted`, and continues
-    /// with `retry_join` until one answers.
+    /// Contacts the known members and the `retry_join` addresses once, and continues with `retry_join` until one
+    /// answers. Sets `join_attempted` when every address has been tried, which needs the results of all providers.
     pub(super) async fn join_at_start(self, join_attempted: watch::Sender<bool>) {
         let config = &self.inner.config;
         let (remembered, joined) = tokio::join!(
@@ -110,16 +116,25 @@ impl Node {
             return self.fail(refusal.to_string());
         }
         // Of the addresses of `-join`, one must have answered before this server may form a cluster.
-        let has_answer = remembered > 0 || joined.others > 0 || joined.own;
         let must_wait = config.join_before_bootstrap && !config.retry_join.is_empty();
-        join_attempted.send_replace(has_answer || !must_wait);
+        let report = |answers: Answers| {
+            let has_answer = remembered > 0 || answers.others > 0 || answers.own;
+            if !answers.has_failed_search && (has_answer || !must_wait) {
+                join_attempted.send_replace(true);
+            }
+        };
+        report(joined);
         let retry = Retry {
             addresses: &config.retry_join,
             interval: config.retry_interval,
             max_attempts: config.retry_max,
         };
-        if self.retry_join(Pool::Lan, retry, joined).await {
-            join_attempted.send_replace(true);
+        if self.retry_join(Pool::Lan, retry, joined, &report).await {
+            // Whoever answered may not know the cluster that the failed search would have found.
+            while config.bootstrap == Bootstrap::Alone && !*join_attempted.borrow() {
+                tokio::time::sleep(config.retry_interval).await;
+                report(self.join_all(Pool::Lan, &config.retry_join).await);
+            }
         }
         self.join_again_when_alone().await;
     }
@@ -137,16 +152,18 @@ impl Node {
             interval: config.retry_interval,
             max_attempts: config.retry_max,
         };
-        self.retry_join(Pool::Wan, retry, joined).await;
+        self.retry_join(Pool::Wan, retry, joined, |_| ()).await;
     }
 
     /// Repeats until another node answers; `answers` is the result of the first attempt. The list often contains this
-    /// node's own address, and the others may start later. Returns false if the agent has to end.
+    /// node's own address, and the others may start later. `report` gets the result of each further attempt. Returns
+    /// false if the agent has to end.
     pub(super) async fn retry_join(
         &self,
         pool: Pool,
         retry: Retry<'_>,
         mut answers: Answers,
+        report: impl Fn(Answers),
     ) -> bool {
         let Retry {
             addresses,
@@ -183,6 +200,7 @@ impl Node {
             }
             tokio::time::sleep(interval).await;
             answers = self.join_all(pool, addresses).await;
+            report(answers);
             attempts += 1;
         }
         if answers.others > 0 {

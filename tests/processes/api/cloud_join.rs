@@ -127,3 +127,66 @@ fn sample_configurations_are_valid() {
         "{output}"
     );
 }
+
+#[test]
+fn server_forms_no_cluster_before_its_search_succeeds() {
+    let mut cluster = Cluster::new();
+    let is_open = Arc::new(AtomicBool::new(false));
+    let mock = start_clouds(&cluster, Arc::clone(&is_open));
+    let entry = format!(
+        "provider=aws region=r tag_key=k access_key_id=a secret_access_key=s endpoint=http://{mock}"
+    );
+    // A is the only instance that the clouds list.
+    for name in ["A", "B"] {
+        cluster[name].start_through(&["env", "-i"]);
+        cluster[name].start(&[
+            "-server",
+            "-bootstrap",
+            "-retry-interval=100ms",
+            "-retry-join",
+            &entry,
+        ]);
+    }
+    for name in ["A", "B"] {
+        eventually("several searches fail", || {
+            let failed = cluster[name].stdout().matches("answered 403").count();
+            (failed >= 5).then_some(()).ok_or(failed)
+        });
+        assert_eq!(cluster[name].json("/v1/status/peers"), json!([]), "{name}");
+    }
+    cluster["B"].kill();
+    // The first server finds only itself.
+    is_open.store(true, Ordering::SeqCst);
+    cluster["A"].wait_for_leader();
+}
+
+#[test]
+fn join_refuses_a_provider_and_shows_no_secret() {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-log-level=debug"]);
+    cluster["A"].wait_until_up();
+    let path = format!("/v1/agent/join/provider=aws%20secret_access_key={SECRET}");
+    let reply = cluster["A"]
+        .http()
+        .request("PUT", &path, b"")
+        .expect("a response");
+    assert_eq!(reply.status, 400);
+    let text = reply.text();
+    assert!(text.contains("retry_join"), "{text}");
+    cluster["A"].wait_for_line("/v1/agent/join/<hidden>");
+    assert!(!(text + &cluster["A"].stdout()).contains(SECRET));
+}
+
+#[test]
+fn service_has_the_directory_of_the_sample_audit_log() {
+    let read = |path: &str| std::fs::read_to_string(source_path(path)).expect("a file");
+    let unit = read("deploy/debian/consulcluster-agent.service");
+    let directory = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("LogsDirectory="));
+    let path = format!(
+        "\"/var/log/{}/audit.json\"",
+        directory.expect("a directory")
+    );
+    assert!(read("deploy/agent-samples/audit.hcl").contains(&path));
+}

@@ -191,3 +191,65 @@ fn records_can_go_to_the_standard_output() {
     cluster["A"].get("/v1/agent/members");
     cluster["A"].wait_for_line(r#""endpoint":"/v1/agent/members""#);
 }
+
+#[test]
+fn text_that_is_sent_as_a_token_stays_in_the_record() {
+    let mut cluster = Cluster::new();
+    let path = cluster.path("audit.json");
+    cluster["A"].start(&["-server", "-bootstrap", "-hcl", &audit_to(&path)]);
+    cluster["A"].wait_for_leader();
+    status(
+        &cluster["A"],
+        "DELETE",
+        "/v1/kv/production?token=production",
+        "",
+    );
+    record(&path, "OperationComplete", "DELETE", "/v1/kv/production");
+}
+
+#[test]
+fn tokens_are_identified_beyond_the_rate_limit() {
+    let mut cluster = Cluster::new();
+    let acl = format!(
+        r#"acl {{ enabled = true, tokens {{ initial_management = "{MANAGEMENT_TOKEN}" }} }}"#
+    );
+    let (server, path) = (cluster.address("A"), cluster.path("audit.json"));
+    cluster["A"].start(&["-server", "-bootstrap", "-hcl", &acl]);
+    let own = format!("/v1/acl/token/self?token={MANAGEMENT_TOKEN}");
+    cluster["A"].wait_for_leader();
+    eventually("the token exists", || {
+        match status(&cluster["A"], "GET", &own, "") {
+            200 => Ok(()),
+            other => Err(other),
+        }
+    });
+    let limits = "limits { rpc_rate = 0.0001, rpc_max_burst = 1 }";
+    cluster["D"].start(&[
+        "-retry-join",
+        &server,
+        "-hcl",
+        &acl,
+        "-hcl",
+        limits,
+        "-hcl",
+        &audit_to(&path),
+    ]);
+    cluster["D"].wait_for_line("joined: number_of_nodes=1");
+    eventually("the limit is reached", || {
+        match status(&cluster["D"], "GET", "/v1/kv/a", "") {
+            429 => Ok(()),
+            other => Err(other),
+        }
+    });
+    assert_eq!(
+        status(
+            &cluster["D"],
+            "PUT",
+            &format!("/v1/kv/a?token={MANAGEMENT_TOKEN}"),
+            ""
+        ),
+        429
+    );
+    let auth = &record(&path, "OperationComplete", "PUT", "/v1/kv/a")["auth"];
+    assert!(auth["description"].is_string(), "{auth}");
+}

@@ -21,12 +21,12 @@ pub(super) enum AddressType {
 }
 
 impl AddressType {
-    pub(super) fn parse(text: Option<&str>) -> Result<Self, String> {
+    pub(super) fn parse(text: Option<&str>) -> Option<Self> {
         match text {
-            None | Some("private_v4") => Ok(Self::PrivateV4),
-            Some("public_v4") => Ok(Self::PublicV4),
-            Some("public_v6") => Ok(Self::PublicV6),
-            Some(_) => Err("addr_type must be private_v4, public_v4 or public_v6".to_owned()),
+            None | Some("private_v4") => Some(Self::PrivateV4),
+            Some("public_v4") => Some(Self::PublicV4),
+            Some("public_v6") => Some(Self::PublicV6),
+            Some(_) => None,
         }
     }
 

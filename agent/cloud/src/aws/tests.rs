@@ -232,14 +232,6 @@ fn wrong_arguments_have_a_remedy_without_their_values() {
             "unknown setting \"tag_kye\": the settings are region, tag_key",
         ),
         ("tag_key=k region=hidden.example/", "region must be a name"),
-        ("tag_key=k addr_type=hidden", "addr_type must be"),
-        ("tag_key=k service=hidden", "service must be"),
-        ("tag_key=k ecs_cluster=hidden", "need service=ecs"),
-        (
-            "tag_key=k secret_access_key=hidden",
-            "set both access_key_id and secret_access_key",
-        ),
-        ("tag_key=k session_token=hidden", "session_token needs"),
         (
             "tag_key=k endpoint=http://u:hidden@h",
             "endpoint cannot have a user",

@@ -162,10 +162,6 @@ fn wrong_arguments_have_a_remedy() {
         ),
         ("vm_scale_set=d", "set both resource_group and vm_scale_set"),
         (
-            "tag_name=a tag_value=b msft_telemetry_opt_in=true",
-            "can only be false",
-        ),
-        (
             "tag_name=a tag_value=b endpoint=http://192.0.2.1",
             "use https",
         ),

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::catalog::named;
 use super::host;
+use crate::discovery;
 use crate::http::error::Error;
 use crate::http::request::{Params, Request};
 use crate::http::response::{Body, Response, Value, empty};
@@ -129,6 +130,7 @@ pub(crate) async fn join<A: Api>(
     address: String,
 ) -> Result<Response, Error> {
     let address = named(address, "Missing address")?;
+    discovery::check_address(&address).map_err(Error::bad_request)?;
     let joined = match is_wan(&request.params) {
         true => server.api().join_wan(&address).await,
         false => server.api().join(&address).await,

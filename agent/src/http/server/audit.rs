@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
+use uuid::Uuid;
 
 use super::Server;
 use super::http1::{Http1Stream, RequestHead};
@@ -19,7 +20,8 @@ use crate::http::request::Params;
 use crate::http::response::Response;
 use crate::log::audit::{AuditLog, timestamp};
 use agent_env::Env;
-use identity::Identities;
+use identity::{Identities, Identity};
+pub(super) use redact::path_for_log;
 
 mod identity;
 mod redact;
@@ -41,16 +43,34 @@ pub(super) struct Auditor {
 struct Operation {
     auditor: Arc<Auditor>,
     started_ms: u64,
+    request: Unredacted,
+    progress: Mutex<Progress>,
+}
+
+/// A request as it was sent. What must be hidden is known only after the lookup of its token.
+struct Unredacted {
+    id: Uuid,
+    method: Method,
+    path: String,
+    params: Params,
+    token: String,
+    from: SocketAddr,
+    user_agent: String,
+    host: String,
+}
+
+/// What both records say about a request.
+struct Description {
+    auth: Value,
     request: Value,
     /// See [`redact::Endpoint::after_success`].
     whole_endpoint: Option<String>,
-    progress: Mutex<Progress>,
 }
 
 #[derive(Default)]
 struct Progress {
     /// Set when the first record is written.
-    auth: Option<Value>,
+    description: Option<Description>,
     /// The time and status of the response.
     response: Option<(u64, StatusCode)>,
 }
@@ -77,36 +97,30 @@ impl<A: Api> Server<A> {
         from: SocketAddr,
     ) -> BoxFuture<'_, Response> {
         let (path, query) = head.target.split_once('?').unwrap_or((&head.target, ""));
+        if redact::endpoint(path, "").is_none() {
+            return self.respond_unaudited(head, http1, from);
+        }
         let params = Params::parse(query);
         let in_header = head.token.as_ref().map_or("", |token| &token.0);
-        let token = params.non_empty("token").unwrap_or(in_header);
-        let Some(endpoint) = redact::endpoint(path, token) else {
-            return self.respond_unaudited(head, http1, from);
-        };
+        let token = params.non_empty("token").unwrap_or(in_header).to_owned();
+        let api = self.api.for_audit(&token);
         let client = http1.client_headers();
-        let mut request = json!({
-            "id": auditor.env.random.uuid(),
-            "operation": redact::text(head.method.as_str(), token),
-            "endpoint": endpoint.safe,
-            // As Go names the client of a Unix socket.
-            "remote_addr": if from == NO_ADDRESS { "@".to_owned() } else { from.to_string() },
-            "user_agent": redact::text(&client.user_agent, token),
-            "host": redact::text(&client.host, token),
-        });
-        if params.pairs().next().is_some() {
-            request["query_params"] = redact::params(&params, token).into();
-        }
         let operation = Arc::new(Operation {
             auditor: Arc::clone(auditor),
             started_ms: self.unix_ms(),
-            request,
-            // `OPTIONS` succeeds for every path.
-            whole_endpoint: endpoint
-                .after_success
-                .filter(|_| head.method != Method::OPTIONS),
+            request: Unredacted {
+                id: auditor.env.random.uuid(),
+                method: head.method.clone(),
+                path: path.to_owned(),
+                params,
+                token,
+                from,
+                user_agent: client.user_agent,
+                host: client.host,
+            },
             progress: Mutex::default(),
         });
-        let mut lookup = Box::pin(Arc::clone(&operation).identify(self.api.with_token(token)));
+        let mut lookup = Box::pin(Arc::clone(&operation).identify(api));
         Box::pin(async move {
             // Usually the token is known here. If servers must be asked, the request does not wait: probes need none.
             if (&mut lookup).now_or_never().is_none() {
@@ -122,12 +136,48 @@ impl<A: Api> Server<A> {
     }
 }
 
+impl Unredacted {
+    fn describe(&self, identity: Identity) -> Description {
+        let secret = match identity.is_secret(&self.token) {
+            true => self.token.as_str(),
+            false => "",
+        };
+        let endpoint = redact::endpoint(&self.path, secret);
+        let mut request = json!({
+            "id": self.id,
+            "operation": redact::text(self.method.as_str(), secret),
+            "endpoint": endpoint.as_ref().map(|endpoint| &endpoint.safe),
+            // As Go names the client of a Unix socket.
+            "remote_addr": if self.from == NO_ADDRESS { "@".to_owned() } else { self.from.to_string() },
+            "user_agent": redact::text(&self.user_agent, secret),
+            "host": redact::text(&self.host, secret),
+        });
+        if self.params.pairs().next().is_some() {
+            request["query_params"] = redact::params(&self.params, secret).into();
+        }
+        Description {
+            auth: identity.into_auth(),
+            request,
+            // `OPTIONS` succeeds for every path.
+            whole_endpoint: endpoint
+                .and_then(|endpoint| endpoint.after_success)
+                .filter(|_| self.method != Method::OPTIONS),
+        }
+    }
+}
+
 impl Operation {
     /// Resolves the token, and writes the first record.
     async fn identify<A: Api>(self: Arc<Self>, api: A) {
-        let auth = self.auditor.identities.of(&api).await;
-        self.record(self.started_ms, &auth, None);
-        self.progress().auth = Some(auth);
+        let description = self.start(self.auditor.identities.of(&api).await);
+        self.progress().description = Some(description);
+    }
+
+    /// Writes the first record.
+    fn start(&self, identity: Identity) -> Description {
+        let description = self.request.describe(identity);
+        self.record(self.started_ms, &description, None);
+        description
     }
 
     fn progress(&self) -> std::sync::MutexGuard<'_, Progress> {
@@ -135,15 +185,15 @@ impl Operation {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn record(&self, unix_ms: u64, auth: &Value, response: Option<Value>) {
+    fn record(&self, unix_ms: u64, description: &Description, response: Option<Value>) {
         let env = &self.auditor.env;
         let mut payload = json!({
             "id": env.random.uuid(),
             "version": "1",
             "type": "HTTPEvent",
             "timestamp": timestamp(unix_ms),
-            "auth": auth,
-            "request": self.request,
+            "auth": description.auth,
+            "request": description.request,
         });
         payload["stage"] = match response {
             None => "OperationStart".into(),
@@ -158,18 +208,30 @@ impl Operation {
 
 impl Drop for Operation {
     fn drop(&mut self) {
-        let Progress { auth, response } = std::mem::take(&mut *self.progress());
-        let auth = auth.unwrap_or_else(|| {
-            self.record(self.started_ms, &json!({}), None);
-            json!({})
-        });
+        let Progress {
+            description,
+            response,
+        } = std::mem::take(&mut *self.progress());
+        let mut description = description.unwrap_or_else(|| self.start(Identity::Unknown));
         let Some((unix_ms, status)) = response else {
             let response = json!({"error": "the connection was closed before the response"});
-            return self.record(self.auditor.env.clock.unix_ms(), &auth, Some(response));
+            return self.record(
+                self.auditor.env.clock.unix_ms(),
+                &description,
+                Some(response),
+            );
         };
-        if let Some(whole) = self.whole_endpoint.take().filter(|_| status.is_success()) {
-            self.request["endpoint"] = whole.into();
+        if let Some(whole) = description
+            .whole_endpoint
+            .take()
+            .filter(|_| status.is_success())
+        {
+            description.request["endpoint"] = whole.into();
         }
-        self.record(unix_ms, &auth, Some(json!({"status": status.as_str()})));
+        self.record(
+            unix_ms,
+            &description,
+            Some(json!({"status": status.as_str()})),
+        );
     }
 }

@@ -8,6 +8,10 @@ impl Api for Arc<FakeNode> {
         self.clone()
     }
 
+    fn for_audit(&self, _: &str) -> Self {
+        self.clone()
+    }
+
     fn as_agent(&self) -> Self {
         self.clone()
     }

@@ -359,6 +359,12 @@ impl Node {
         }
     }
 
+    /// A handle with which the audit log looks up a token. It must not use up the rate limits of requests.
+    #[must_use]
+    pub fn for_audit(&self, secret: &str) -> Self {
+        self.with_token(secret).without_rate_limits()
+    }
+
     /// Counts a request of this agent's clients or of the agent itself, before any work is done.
     ///
     /// # Errors

@@ -43,7 +43,8 @@ async fn an_agent_that_reaches_only_itself_does_not_fail() {
         max_attempts: 2,
     };
     let answers = node.join_all(join::Pool::Lan, &addresses).await;
-    node.retry_join(join::Pool::Lan, retry, answers).await;
+    node.retry_join(join::Pool::Lan, retry, answers, |_| ())
+        .await;
     assert_eq!(*node.phase().borrow(), Phase::Running);
     node.shutdown().await;
 }

@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use crate::http::Api;
 use crate::log::audit::timestamp;
-use crate::node::ReadOptions;
-use agent_state::{AclQuery, Answer, Query};
+use crate::node::{Error, ReadOptions};
+use agent_state::{ANONYMOUS_SECRET, AclQuery, Answer, Query};
 
 /// How long the description of a token is kept.
 const TTL: Duration = Duration::from_secs(60);
@@ -19,17 +19,55 @@ const TTL: Duration = Duration::from_secs(60);
 /// Most tokens that are kept. When there are more, all are forgotten.
 const TOKENS_MAX: usize = 4096;
 
+/// What is known about the token of a request.
+pub(super) enum Identity {
+    /// ACLs are disabled.
+    Unchecked,
+    /// There is no such token.
+    Missing,
+    /// The lookup has failed, or was cancelled.
+    Unknown,
+    /// The field `auth`.
+    Found(Value),
+}
+
+impl Identity {
+    /// Whether `token` may be a secret. Otherwise a client could erase any text from the records by sending it as a token.
+    pub(super) fn is_secret(&self, token: &str) -> bool {
+        match self {
+            Self::Unchecked => false,
+            // It may be too new for this server. The request is refused anyway.
+            Self::Missing => Uuid::try_parse(token).is_ok(),
+            Self::Unknown | Self::Found(_) => token != ANONYMOUS_SECRET,
+        }
+    }
+
+    /// The field `auth`.
+    pub(super) fn into_auth(self) -> Value {
+        match self {
+            Self::Unchecked | Self::Missing => json!({}),
+            Self::Unknown => json!({"error": "the identity is unknown"}),
+            Self::Found(auth) => auth,
+        }
+    }
+}
+
 /// The field `auth` of recent tokens, by accessor id.
 #[derive(Default)]
 pub(super) struct Identities(Mutex<HashMap<Uuid, (Instant, Value)>>);
 
 impl Identities {
-    /// The field `auth` for the token of `api`. It is empty without ACLs, and for a token that does not exist.
-    pub(super) async fn of<A: Api>(&self, api: &A) -> Value {
-        let Ok(Some(holder)) = api.holder().await else {
-            return json!({});
-        };
-        let accessor = holder.accessor();
+    /// Looks up the token of `api`.
+    pub(super) async fn of<A: Api>(&self, api: &A) -> Identity {
+        match api.holder().await {
+            Ok(Some(holder)) => Identity::Found(self.describe(api, holder.accessor()).await),
+            Ok(None) => Identity::Unchecked,
+            Err(Error::Denied(_)) => Identity::Missing,
+            Err(_) => Identity::Unknown,
+        }
+    }
+
+    async fn describe<A: Api>(&self, api: &A, accessor: Uuid) -> Value {
         let mut auth = json!({"accessor_id": accessor});
         // The agent recovery token, or one that no server could resolve.
         if accessor.is_nil() {
@@ -74,5 +112,27 @@ impl Identities {
     fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, (Instant, Value)>> {
         // A panic cannot leave the map inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_can_be_a_token_is_a_secret() {
+        let (id, found) = (
+            "0123abcd-5ec7-4e75-8ec7-e75ec7e75ec7",
+            Identity::Found(json!({})),
+        );
+        assert!(found.is_secret("root-token") && !found.is_secret("anonymous"));
+        assert!(Identity::Missing.is_secret(id) && !Identity::Missing.is_secret("production"));
+        assert!(Identity::Unknown.is_secret("root-token") && !Identity::Unchecked.is_secret(id));
+    }
+
+    #[test]
+    fn unknown_identity_differs_from_a_missing_token() {
+        assert_eq!(Identity::Missing.into_auth(), json!({}));
+        assert!(Identity::Unknown.into_auth()["error"].is_string());
     }
 }

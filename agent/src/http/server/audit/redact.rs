@@ -11,10 +11,12 @@ use agent_types::percent;
 /// Stands for what is not shown.
 const HIDDEN: &str = "<hidden>";
 
-/// Longest path and longest other text, in characters, and most parameters.
+/// The route whose address may be the arguments of a cloud provider, by mistake.
+const JOIN: &str = "/v1/agent/join/";
+
+/// Longest path and longest other text, in characters.
 const PATH_CHARS_MAX: usize = 1024;
 const TEXT_CHARS_MAX: usize = 256;
-const PARAMS_MAX: usize = 16;
 
 /// Shortest token that is replaced wherever it occurs. Replacing a common word would reveal it.
 const TOKEN_BYTES_MIN: usize = 8;
@@ -68,7 +70,8 @@ pub(super) struct Endpoint {
     pub(super) after_success: Option<String>,
 }
 
-/// `None` for files of the web interface. `token` is the secret of the request.
+/// `None` for files of the web interface. `token` is the secret of the request, or empty. It is never replaced in
+/// the pattern of the route.
 pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
     let raw_path = format!("/{}", raw_path.trim_start_matches('/'));
     let decoded = percent::decode(&raw_path);
@@ -80,22 +83,27 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
     let mut after_success = None;
     let safe = match match_path(&path) {
         PathMatch::Endpoint(_, "") | PathMatch::MissingSlash => path.clone(),
-        PathMatch::Endpoint(at, rest) => match ENDPOINTS[at].pattern {
+        PathMatch::Endpoint(at, rest) => match (ENDPOINTS[at].pattern, without(rest, token)) {
             // Names of ACL objects, in place of which people paste secrets by mistake.
-            pattern @ ("/v1/acl/token/" | "/v1/agent/token/") => {
-                after_success = Some(shorten(&path, token, PATH_CHARS_MAX));
+            (pattern @ ("/v1/acl/token/" | "/v1/agent/token/"), rest) => {
+                after_success = Some(shorten(format!("{pattern}{rest}"), PATH_CHARS_MAX));
                 format!("{pattern}{HIDDEN}")
             }
             // Whoever knows the id of a prepared query may run it with the query's token.
-            pattern @ ("/v1/query/"
-            | "/v1/session/destroy/"
-            | "/v1/session/renew/"
-            | "/v1/session/info/") => {
-                format!("{pattern}{}", without_id(rest))
+            (
+                pattern @ ("/v1/query/"
+                | "/v1/session/destroy/"
+                | "/v1/session/renew/"
+                | "/v1/session/info/"),
+                rest,
+            ) => {
+                format!("{pattern}{}", without_id(&rest))
             }
-            // The arguments of a cloud provider.
-            pattern @ "/v1/agent/join/" if rest.contains('=') => format!("{pattern}{HIDDEN}"),
-            _ => path.clone(),
+            // A path with an invalid escape is not decoded.
+            (JOIN, rest) if rest.contains('=') || rest.to_ascii_uppercase().contains("%3D") => {
+                format!("{JOIN}{HIDDEN}")
+            }
+            (pattern, rest) => format!("{pattern}{rest}"),
         },
         // Consul's legacy routes, such as /v1/acl/info/SECRET, are among these.
         PathMatch::NotFound => {
@@ -110,11 +118,19 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
             }
         }
     };
-    let safe = shorten(&safe, token, PATH_CHARS_MAX);
+    let safe = shorten(safe, PATH_CHARS_MAX);
     Some(Endpoint {
         safe,
         after_success,
     })
+}
+
+/// The path for the agent's log: as it was sent, unless it has the arguments of a cloud provider.
+pub(in crate::http::server) fn path_for_log(raw_path: &str) -> String {
+    match endpoint(raw_path, "") {
+        Some(Endpoint { safe, .. }) if safe.strip_prefix(JOIN) == Some(HIDDEN) => safe,
+        _ => raw_path.to_owned(),
+    }
 }
 
 /// Keeps the first group of a UUID, which is enough to tell ids apart.
@@ -138,23 +154,23 @@ pub(super) fn params(params: &Params, token: &str) -> Map<String, Value> {
             _ => (HIDDEN, HIDDEN.to_owned()),
         };
         shown.entry(name).or_insert(value.into());
-        if shown.len() == PARAMS_MAX {
-            break;
-        }
     }
     shown
 }
 
 /// A header or another text from the client.
 pub(super) fn text(text: &str, token: &str) -> String {
-    shorten(text, token, TEXT_CHARS_MAX)
+    shorten(without(text, token), TEXT_CHARS_MAX)
 }
 
-fn shorten(text: &str, token: &str, chars_max: usize) -> String {
-    let mut text = match token.len() >= TOKEN_BYTES_MIN {
+fn without(text: &str, token: &str) -> String {
+    match token.len() >= TOKEN_BYTES_MIN {
         true => text.replace(token, HIDDEN),
         false => text.to_owned(),
-    };
+    }
+}
+
+fn shorten(mut text: String, chars_max: usize) -> String {
     if let Some((end, _)) = text.char_indices().nth(chars_max) {
         text.truncate(end);
         text.push_str("...");
@@ -213,5 +229,34 @@ mod tests {
             Value::from(params(&Params::parse(query), "own-secret")),
             wanted
         );
+    }
+
+    #[test]
+    fn token_is_not_replaced_in_the_route() {
+        for (path, token) in [
+            ("/v1/kv/prod", "/v1/kv/prod"),
+            ("/v1/snapshot", "snapshot"),
+            ("/v1/catalog/node/a", "/catalog/"),
+        ] {
+            assert_eq!(endpoint(path, token).unwrap().safe, path);
+        }
+    }
+
+    #[test]
+    fn no_parameter_displaces_another() {
+        let query = SHOWN_PARAMS.join("&");
+        assert_eq!(params(&Params::parse(&query), "").len(), SHOWN_PARAMS.len());
+    }
+
+    #[test]
+    fn log_has_no_arguments_of_a_provider() {
+        for path in [
+            "/v1/agent/join/key=S",
+            "//v1/agent//join/key%3dS",
+            "/v1/agent/join/key%3DS%zz",
+        ] {
+            assert_eq!(path_for_log(path), "/v1/agent/join/<hidden>");
+        }
+        assert_eq!(path_for_log("/v1/kv/a%3Db"), "/v1/kv/a%3Db");
     }
 }
