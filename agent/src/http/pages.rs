@@ -153,7 +153,7 @@ fn find(dir: Option<&Path>, name: &str, data: &serde_json::Value) -> Result<File
     match read(INDEX)? {
         Some(index) => render(&index, data),
         None => Err(Error::not_found(
-            "The folder in ui_config.dir does not exist, or has no index.html",
+            "The directory in ui_config.dir does not exist, or has no index.html",
         )),
     }
 }

@@ -121,7 +121,7 @@ async function open() {
     page = loading;
     place = { ...place, dc };
     update();
-    const start = await startPage(dc);
+    const start = await startPage();
     if (!signal.aborted) {
       go(address(dc, start), true);
     }
@@ -138,12 +138,9 @@ async function open() {
   }
 }
 
-/**
- * The overview if it can be shown, otherwise the services.
- * @param {string} dc
- */
-async function startPage(dc) {
-  return dc === config.LocalDatacenter && (await may("operator", "read")) ? "overview" : "services";
+/** The overview if the token may read it, otherwise the services. */
+async function startPage() {
+  return (await may("operator", "read")) ? "overview" : "services";
 }
 
 /**

@@ -169,3 +169,23 @@ fn a_peer_that_gossip_has_forgotten_is_removed() {
     cluster.wait_for_voters(&["A", "B"]);
     wait_for_kinds(&cluster, "A", &["no-failure-tolerance"]);
 }
+
+#[test]
+fn another_datacenter_is_diagnosed_through_this_one() {
+    let mut cluster = servers(&["A"]);
+    let a = cluster.address("A");
+    cluster["B"].start(&[
+        "-server",
+        "-bootstrap",
+        "-datacenter=dc2",
+        "-retry-join-wan",
+        &a,
+        "-retry-interval-wan=1s",
+    ]);
+    tests::eventually("dc2 is healthy", || {
+        let output = cluster["A"].cli(&["status", "-datacenter=dc2", "-format=json"]);
+        let status: serde_json::Value = serde_json::from_str(&output.stdout).unwrap_or_default();
+        let is_right = status["Leader"] == "B" && status["Catalog"]["Nodes"]["Passing"] == 1;
+        is_right.then_some(()).ok_or(format!("{output:?}"))
+    });
+}

@@ -17,7 +17,7 @@ import { serverTable } from "./overview/servers.js";
 /**
  * @typedef {object} Cluster
  * @property {string} ClusterID
- * @property {string} Datacenter That of the agent, whichever was asked for.
+ * @property {string} Datacenter
  * @property {string} Leader
  * @property {number} Voters
  * @property {number} Quorum
@@ -37,9 +37,6 @@ const REFRESH_MS = 2_000;
  */
 export default function overview(context) {
   const title = () => "Overview";
-  if (context.dc !== config.LocalDatacenter) {
-    return { title, view: () => [heading("Overview"), otherDatacenter(context)] };
-  }
   /** @type {import("../lib/live.js").Live<Cluster>} */
   const cluster = context.live("/v1/internal/ui/cluster", {}, REFRESH_MS);
   const servers = new TableState(context.update);
@@ -52,12 +49,6 @@ export default function overview(context) {
         : loaded(cluster, (data) => show(context, data, servers, cluster.error)),
     ],
   };
-}
-
-/** @param {Context} context */
-function otherDatacenter(context) {
-  const text = `This agent is in ${config.LocalDatacenter}. For the overview of ${context.dc}, open the interface of an agent there.`;
-  return notice("info", h("p", null, text), elsewhere(context));
 }
 
 /** @param {Context} context */
@@ -89,6 +80,9 @@ function show(context, cluster, state, error) {
       : null,
     cluster.Problems.length === 0 && !error ? verdict(cluster) : null,
     problemList(context, cluster.Problems),
+    context.dc !== config.LocalDatacenter && cluster.Problems.length > 0
+      ? notice("info", `Run these commands with an agent of ${context.dc}.`)
+      : null,
     h("div", { class: "cards", key: "cards" }, raftCard(cluster), catalogCards(context, cluster.Catalog)),
     section("Servers", serverTable(context, cluster.Servers, state)),
     h(
