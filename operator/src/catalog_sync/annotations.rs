@@ -1,7 +1,7 @@
 //! The annotations of consul-k8s on a Service.
 //!
 //! A bad value is reported and has no effect, so a typo takes no service out of the catalog. Only
-//! without a usable name, or beyond the size limit, is there nothing to register.
+//! without a usable name is there nothing to register.
 
 use std::collections::BTreeMap;
 
@@ -105,15 +105,22 @@ pub(super) fn template(
     }
     let mut tags = vec![settings.tag.clone()];
     tags.extend(split_tags(get("service-tags").unwrap_or_default()));
-    let meta = meta(key, service);
+    let mut meta = meta(key, service);
+    let added = service.annotations.iter();
+    meta.extend(added.filter_map(|(name, value)| {
+        Some((
+            name.strip_prefix("service-meta-")?.to_owned(),
+            value.clone(),
+        ))
+    }));
     let texts = tags.iter().chain(meta.keys()).chain(meta.values());
     // With quotes and separator.
     let bytes: usize = texts.map(|text| text.len() + 3).sum();
     if bytes > TAGS_AND_META_BYTES_MAX {
         failures.push(format!(
-            "not registered, because its tags and meta have {bytes} bytes: shorten the annotations {PREFIX}service-tags and service-meta-* to at most {TAGS_AND_META_BYTES_MAX}"
-        ));
-        return None;
+            "registered without its own tags and meta, because they have {bytes} bytes: shorten the annotations {PREFIX}service-tags and service-meta-* to at most {TAGS_AND_META_BYTES_MAX}"));
+        tags.truncate(1);
+        meta = self::meta(key, service);
     }
     Some(Template {
         namespace: key.namespace.clone(),
@@ -144,11 +151,6 @@ fn meta(key: &Key, service: &Service) -> BTreeMap<String, String> {
     ]);
     for port in &service.ports {
         meta.insert(format!("port-{}", port.name), port.port.to_string());
-    }
-    for (name, value) in &service.annotations {
-        if let Some(key) = name.strip_prefix("service-meta-") {
-            meta.insert(key.to_owned(), value.clone());
-        }
     }
     meta
 }

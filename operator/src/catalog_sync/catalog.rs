@@ -48,6 +48,8 @@ pub struct Node {
 pub(super) struct Entry {
     /// Whether a sync registered it. Others may use the node, too.
     pub(super) is_synced: bool,
+    /// Namespace and first tag. Only kept while the node has no owner.
+    pub(super) origin: Option<Box<(String, String)>>,
     content: u64,
     /// None if there are no named ports, which Consul only has since 1.22.
     ports: Option<u64>,
@@ -111,6 +113,9 @@ impl From<ServiceRow> for Entry {
         let ports = row.ports.filter(|ports| !ports.is_empty());
         Self {
             is_synced: meta.contains_key(NAMESPACE_META),
+            origin: meta.get(NAMESPACE_META).map(|namespace| {
+                Box::new((namespace.clone(), tags.first().cloned().unwrap_or_default()))
+            }),
             content: hash((row.service, row.address, row.port, tags, meta, weight)),
             ports: ports.map(hash),
             checks: Vec::new(),
@@ -126,6 +131,7 @@ impl Entry {
         let (address, port, meta) = (&instance.address, instance.port(), instance.meta());
         Self {
             is_synced: true,
+            origin: None,
             content: hash((name, address, port, tags, meta, weight)),
             ports: Some(hash(&*instance.ports)),
             checks: Vec::new(),
@@ -145,9 +151,13 @@ impl Registered {
     /// It has another form.
     pub fn read(body: &[u8]) -> Result<Self, serde_json::Error> {
         let rows = serde_json::from_slice::<Option<NodeRows>>(body)?.unwrap_or_default();
+        let mut instances = rows.services.unwrap_or_default();
+        if rows.node.as_ref().and_then(Node::owner).is_some() {
+            instances.values_mut().for_each(|entry| entry.origin = None);
+        }
         Ok(Self {
             node: rows.node,
-            instances: rows.services.unwrap_or_default(),
+            instances,
             heartbeat: None,
         })
     }

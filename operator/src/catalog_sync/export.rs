@@ -9,6 +9,7 @@ mod removal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::access::reads_namespace;
 use super::catalog::{
     Entry, Node, Operation, OptionalField, Outcome, PortForm, Registered, Transaction,
 };
@@ -19,6 +20,10 @@ pub use objects::Objects;
 pub use removal::removal;
 
 type Id = Arc<str>;
+
+/// Limits for the instances of one Service and of one sync, which the operator reads back whole.
+const SERVICE_BYTES_MAX: usize = 4 << 20;
+const SYNC_BYTES_MAX: usize = 32 << 20;
 
 /// What to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +50,10 @@ pub struct Planner {
     adopts: bool,
     /// What this Consul has turned out not to know.
     unknown: Vec<OptionalField>,
-    ids_of: BTreeMap<Key, Vec<Id>>,
+    /// The instances of each Service, and their size.
+    ids_of: BTreeMap<Key, (Vec<Id>, usize)>,
+    /// The sum of these sizes.
+    bytes: usize,
     /// Services with one name in the catalog can ask for the same ID. The first by key gets it.
     wanted: BTreeMap<Id, Vec<(Key, Arc<Instance>)>>,
     /// None while it is not known.
@@ -69,6 +77,7 @@ impl Planner {
             adopts,
             unknown: Vec::new(),
             ids_of: BTreeMap::new(),
+            bytes: 0,
             wanted: BTreeMap::new(),
             registered: None,
             to_write: BTreeSet::new(),
@@ -97,6 +106,8 @@ impl Planner {
 
     /// Lets the next transactions try again what Consul refused.
     pub fn retry_refused(&mut self) {
+        // Other Services may have made room.
+        self.objects.changed.extend(self.invalid.keys().cloned());
         let refused = std::mem::take(&mut self.refused);
         refused.keys().for_each(|id| self.compare(id));
     }
@@ -258,6 +269,14 @@ impl Planner {
             || self.unknown.contains(&OptionalField::SessionName)
     }
 
+    /// Checks that this sync may write to a node.
+    ///
+    /// # Errors
+    /// Whom the node belongs to.
+    pub fn check_node(&self, registered: &Registered) -> Result<(), Blocker> {
+        self.node(registered).map(drop)
+    }
+
     /// The node as it should be, if this sync may write to it.
     fn node(&self, registered: &Registered) -> Result<Node, Blocker> {
         let name = &self.settings.node_name;
@@ -268,7 +287,22 @@ impl Planner {
         let why = match node.owner() {
             Some(owner) if owner == self.owner => return Ok(node.clone()),
             None if node.is_of_a_sync() && self.adopts => {
-                return Ok(node.clone().owned_by(&self.owner));
+                let own = self.owner.split('/').nth(1).unwrap_or_default();
+                let mut origins = registered
+                    .instances
+                    .values()
+                    .filter_map(|it| it.origin.as_deref());
+                let unselected = origins.find(|(namespace, tag)| {
+                    *tag != self.settings.tag || !reads_namespace(&self.settings, own, namespace)
+                });
+                let Some((namespace, tag)) = unselected else {
+                    return Ok(node.clone().owned_by(&self.owner));
+                };
+                format!(
+                    "has instances of the namespace {:?} with the tag {:?}, which this sync would remove: set toConsul.namespaces and tag as consul-k8s had them, or {other} if they come from another Kubernetes cluster",
+                    excerpt(namespace),
+                    excerpt(tag)
+                )
             }
             Some(owner) => format!(
                 "belongs to the sync {}: {other}, or deregister the node if that sync is gone for good",
@@ -286,12 +320,27 @@ impl Planner {
     /// Computes the instances of one Service again.
     fn compute(&mut self, key: Key) {
         let inputs = self.objects.inputs(&self.settings, &key);
-        let (all, failures) = inputs.as_ref().map(instances).unwrap_or_default();
+        let (mut all, mut failures) = inputs.as_ref().map(instances).unwrap_or_default();
+        let (before, bytes_before) = self.ids_of.remove(&key).unwrap_or_default();
+        self.bytes -= bytes_before;
+        let (room, mut bytes) = (SERVICE_BYTES_MAX.min(SYNC_BYTES_MAX - self.bytes), 0);
+        let fits = |instance: &&Instance| {
+            let more = bytes + instance.bytes();
+            if more <= room {
+                bytes = more;
+            }
+            more <= room
+        };
+        let fitting = all.iter().take_while(fits).count();
+        if fitting < all.len() {
+            all.truncate(fitting);
+            failures.push("some instances are left out, because those of one Service may take 4 MiB in the catalog, and those of one sync 32 MiB: use fewer tags and less meta, or several syncs".to_owned());
+        }
+        self.bytes += bytes;
         match failures.is_empty() {
             true => self.invalid.remove(&key),
             false => self.invalid.insert(key.clone(), failures),
         };
-        let before = self.ids_of.remove(&key).unwrap_or_default();
         for id in &before {
             if let Some(claims) = self.wanted.get_mut(id) {
                 claims.retain(|(other, _)| *other != key);
@@ -323,7 +372,7 @@ impl Planner {
             self.compare(id);
         }
         if !ids.is_empty() {
-            self.ids_of.insert(key, ids);
+            self.ids_of.insert(key, (ids, bytes));
         }
     }
 

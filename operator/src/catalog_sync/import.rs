@@ -14,6 +14,8 @@ use crate::crd::{ConsulCatalogSyncSpec, SyncedServiceType, ToKubernetes};
 pub use objects::{Identity, LiveService, LiveSlice, OWNER_LABEL};
 use objects::{ServiceContent, SliceContent};
 
+/// Most Services of one sync, so that registrations cannot use up the range of cluster IPs.
+const SERVICES_MAX: usize = 2000;
 /// Most endpoints that the API server takes in one slice.
 const SLICE_ENDPOINTS_MAX: usize = 1000;
 /// Limit for the annotation with the tags. Instances often have a tag of their own each.
@@ -128,13 +130,17 @@ pub struct Planner {
     /// Tag of the instances that come from Kubernetes.
     own_tag: Option<String>,
     adopts: bool,
+    /// The ConsulCluster of the sync, if its own Services are in the same namespace.
+    cluster: Option<String>,
 }
 
 impl Planner {
     /// None if this direction is off. `domain` is that of Consul's DNS.
     pub fn new(sync: &Key, spec: &ConsulCatalogSyncSpec, domain: &str) -> Option<Self> {
         let settings = spec.to_kubernetes.clone()?;
+        let is_own = target_namespace(&settings, &sync.namespace) == sync.namespace;
         Some(Self {
+            cluster: spec.cluster.clone().filter(|_| is_own),
             namespace: target_namespace(&settings, &sync.namespace).to_owned(),
             settings,
             owner: label_value(sync),
@@ -186,6 +192,7 @@ impl Planner {
         slices: &BTreeMap<Key, LiveSlice>,
     ) -> Plan {
         let mut plan = Plan::default();
+        let mut own = services.values().filter(|it| self.may_change(it)).count();
         let (mut kept_services, mut kept_slices) = (BTreeSet::new(), BTreeSet::new());
         for (source, entry) in catalog
             .iter()
@@ -216,6 +223,15 @@ impl Planner {
                     continue;
                 }
             };
+            if live.is_none() {
+                if own >= SERVICES_MAX {
+                    fail(format!(
+                        "a sync creates at most {SERVICES_MAX} Services: select fewer with toKubernetes.services or tag"
+                    ));
+                    continue;
+                }
+                own += 1;
+            }
             let wanted_slices = self.slices(&name, entry, &mut fail);
             kept_services.insert(name.clone());
             let mut write = |kind: ObjectKind, object: &str, verb: Option<Verb>| {
@@ -297,6 +313,21 @@ impl Planner {
                 }
             };
             return Err(format!("Service {}/{name} {remedy}", self.namespace));
+        }
+        let rest = self
+            .cluster
+            .as_ref()
+            .and_then(|it| name.strip_prefix(it.as_str()));
+        let is_reserved = |rest: &str| {
+            rest.is_empty()
+                || ["-server", "-client", "-dns"]
+                    .iter()
+                    .any(|it| rest.starts_with(it))
+        };
+        if rest.is_some_and(is_reserved) {
+            return Err(format!(
+                "the operator needs the name {name} for a Service of the cluster: set toKubernetes.prefix or namespace"
+            ));
         }
         let tags = tags_annotation(&entry.tags);
         if !self.needs_backends() {

@@ -71,6 +71,17 @@ impl Instance {
         shared.chain(own).collect()
     }
 
+    /// About its size in a response of the catalog.
+    pub(super) fn bytes(&self) -> usize {
+        let meta = self
+            .meta()
+            .into_iter()
+            .map(|(key, value)| key.len() + value.len() + 6);
+        let tags = self.template.tags.iter().map(|tag| tag.len() + 3);
+        let ports = self.ports.iter().map(|port| port.name.len() + 40);
+        300 + 3 * self.id.len() + self.address.len() + meta.chain(tags).chain(ports).sum::<usize>()
+    }
+
     pub(super) fn check_id(&self) -> String {
         format!("{}/{}", self.template.namespace, self.id)
     }
@@ -103,6 +114,13 @@ pub(super) fn instances(inputs: &Inputs<'_>) -> (Vec<Instance>, Vec<String>) {
     };
     let mut all = match &service.kind {
         _ if !service.external_ips.is_empty() => at(&service.external_ips),
+        // An alias of a service of the catalog would become an instance of that service.
+        Kind::ExternalName(host)
+            if host.ends_with(".consul")
+                || host.starts_with(&format!("{}.service.", template.name)) =>
+        {
+            Vec::new()
+        }
         Kind::ExternalName(host) => at(std::slice::from_ref(host)),
         Kind::LoadBalancer(addresses) if !settings.load_balancer_endpoints => at(addresses),
         Kind::NodePort => node_ports(inputs, template, &declared, &mut failures),

@@ -240,3 +240,23 @@ fn large_services_are_split_into_slices_that_the_api_server_takes() {
         .filter_map(|it| Some(it["endpoints"].as_array()?.len()));
     assert_eq!(sizes.collect::<Vec<_>>(), [1000, 1]);
 }
+
+#[test]
+fn a_service_beyond_the_size_limits_is_cut_and_reported() {
+    for (tag_bytes, expected) in [(16_000, 200..300), (17_000, 400..401)] {
+        let mut object = service(0, 0);
+        object["metadata"]["annotations"]["consul.hashicorp.com/service-tags"] =
+            json!("t".repeat(tag_bytes));
+        object["spec"]["externalIPs"] = (0..400)
+            .map(|n| format!("10.0.{}.{}", n / 250, n % 250))
+            .collect();
+        let (mut catalog, mut sync) = (
+            Catalog::default(),
+            planner(OWNER, &Kubernetes::default(), KINDS.len()),
+        );
+        list(&mut sync, &settings(), "Service", &[object]);
+        assert_eq!(catalog.settle(&mut sync), Step::Done);
+        assert!(expected.contains(&catalog.services.len()), "{tag_bytes}");
+        assert_eq!(sync.failures().len(), 1);
+    }
+}

@@ -25,6 +25,8 @@ pub(super) const SECRET_MISSING: &str = "SecretMissing";
 /// What the Secrets of an external cluster held.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Credentials {
+    /// They are never sent to another address.
+    source: ExternalCluster,
     token: Option<String>,
     authorities: Option<String>,
 }
@@ -60,7 +62,8 @@ impl Task {
         self.worker.policy.permit(&self.key.namespace, &self.spec)?;
         let credentials = match self.read_credentials(external).await {
             Err(blocker) if blocker.reason == SECRET_MISSING => {
-                locked(&self.credentials).clone().ok_or(blocker)?
+                let known = locked(&self.credentials).clone();
+                known.filter(|it| it.source == *external).ok_or(blocker)?
             }
             other => other?,
         };
@@ -211,6 +214,7 @@ impl Task {
 
     async fn read_credentials(&self, external: &ExternalCluster) -> Result<Credentials, Blocker> {
         let credentials = Credentials {
+            source: external.clone(),
             token: self
                 .secret("tokenSecret", external.token_secret.as_deref(), TOKEN_KEY)
                 .await?,
@@ -230,10 +234,16 @@ impl Task {
     ) -> Result<Option<String>, Blocker> {
         let Some(name) = name else { return Ok(None) };
         let api: Api<Secret> = Api::namespaced(self.client(), &self.key.namespace);
-        let value = api
-            .get_opt(name)
-            .await?
-            .and_then(|secret| secret.data?.remove(key));
+        let secret = api.get_opt(name).await?;
+        if secret.as_ref().and_then(|it| it.type_.as_deref())
+            == Some("kubernetes.io/service-account-token")
+        {
+            let message = format!(
+                "external.{field}: the Secret {name} has the token of a ServiceAccount, which is never sent to Consul: name another one"
+            );
+            return Err(Blocker::stalled("InvalidSpec", message));
+        }
+        let value = secret.and_then(|secret| secret.data?.remove(key));
         let value = value.ok_or_else(|| {
             let message = format!(
                 "external.{field}: create the Secret {name} in this namespace, with the key {key}"

@@ -15,8 +15,8 @@ use crate::driver::kube::agents::{Target, proxy_request};
 const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 /// Time limit for a read, which may be large, or block for [`WAIT`].
 const READ_TIME_MAX: Duration = Duration::from_secs(30);
-/// Limit for a response, as that of the client: about 300,000 instances.
-const BODY_BYTES_MAX: usize = 256 << 20;
+/// Limit for a response. It is above what a sync registers, and below the memory limit of the chart.
+const BODY_BYTES_MAX: usize = 48 << 20;
 /// Longest wait of a blocking query.
 const WAIT: &str = "20s";
 
@@ -107,6 +107,7 @@ impl Consul {
     async fn exchange(&self, method: Method, path: &str, body: String) -> Result<Reply, String> {
         let (status, headers, body) = match self {
             Self::Direct(client) => {
+                let client = client.with_answer_bytes_max(BODY_BYTES_MAX);
                 let response = client.request(method, path, body.into()).await;
                 let response = response.map_err(|e| e.to_string())?;
                 (response.status, response.headers, response.body)

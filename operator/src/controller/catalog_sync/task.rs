@@ -13,6 +13,7 @@ use super::metrics::DIRECTIONS;
 use super::report::Meter;
 use super::{Worker, export, import, locked, report, retry_delay};
 use crate::catalog_sync::access::{owner, target_namespace};
+use crate::catalog_sync::export::Planner;
 use crate::catalog_sync::{Blocker, Key};
 use crate::crd::{ConsulCatalogSync, ConsulCatalogSyncSpec, ConsulCatalogSyncStatus};
 use crate::driver::kube::{patch_params, post_params};
@@ -137,6 +138,12 @@ impl Task {
             .filter(|former| Some(former) != node.as_ref())
         {
             let (consul, _) = self.connect_to_clean_up().await?;
+            // The instances stay where they are if the new node is somebody else's.
+            if let Some(settings) = &self.spec.to_consul {
+                let planner =
+                    Planner::new(settings.clone(), owner.clone(), self.spec.adopt_existing);
+                planner.check_node(&consul.read_node(&settings.node_name).await?)?;
+            }
             self.remove_instances(&consul, &former, &owner).await?;
         }
         if let Some(former) = before

@@ -110,3 +110,13 @@ registered:
 expect:
   instances:
     - db 10.1.0.1:5432
+---
+fact: A node with instances that the settings do not select is not adopted.
+spec: {toConsul: {}, adoptExisting: true}
+registered:
+  node: {Node: k8s-sync, Address: 127.0.0.1, ModifyIndex: 7, Meta: {external-source: kubernetes}}
+  services:
+    - {ID: a, Service: a-bank, Address: 10.0.0.1, Port: 80, Tags: [k8s], Meta: {external-k8s-ns: bank}}
+expect:
+  instances: ["a-bank 10.0.0.1:80"]
+  blocked: has instances of the namespace "bank"

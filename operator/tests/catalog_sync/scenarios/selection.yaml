@@ -108,3 +108,10 @@ kubernetes:
     status: {loadBalancer: {ingress: [{ip: 192.0.2.1}]}}
 expect:
   instances: []
+---
+fact: An alias of a service of the catalog is no instance of it.
+spec: {toConsul: {namespaceSuffix: false}}
+kubernetes:
+  - {kind: Service, metadata: {name: db}, spec: {type: ExternalName, externalName: db.service.consul}}
+expect:
+  instances: []

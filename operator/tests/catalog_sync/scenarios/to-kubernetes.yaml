@@ -96,3 +96,10 @@ expect:
   services:
     - app:80
     - db:80 10.1.0.1:80
+---
+fact: The names of the cluster's own Services stay free.
+spec: {cluster: c, toKubernetes: {}}
+catalog: {c-dns: {}, c-server-3: {}, cart: {}}
+expect:
+  services: [cart cart.service.consul]
+  failures: [needs the name c-dns, needs the name c-server-3]

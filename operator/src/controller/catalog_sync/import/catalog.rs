@@ -18,6 +18,9 @@ const NAMES: &str = "/v1/catalog/services";
 const CRITICAL: &str = "/v1/health/state/critical";
 /// Services whose instances are read at the same time.
 const CONCURRENCY: usize = 8;
+/// Between two reads of all instances. A check that flaps during a read leaves no trace in the list of
+/// critical ones.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Shortest pause between two reads of the catalog.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
@@ -30,6 +33,8 @@ pub(super) struct Catalog {
     critical: BTreeSet<CriticalCheck>,
     /// A busy catalog is read for at most a quarter of the time.
     pause: Duration,
+    /// When the instances of all services were last read.
+    refreshed: Option<Instant>,
 }
 
 #[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,6 +71,13 @@ impl Catalog {
                 None => consul.get(CRITICAL).await?,
             };
             stale.extend(self.read_critical(&critical)?);
+            if self
+                .refreshed
+                .is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL)
+            {
+                stale.extend(self.services.keys().cloned());
+                self.refreshed = Some(began);
+            }
             stale.retain(|name| planner.has_usable_name(name));
             let read = futures::stream::iter(stale).map(|name| backends(consul, name));
             let read: Vec<_> = read.buffer_unordered(CONCURRENCY).try_collect().await?;
