@@ -70,6 +70,21 @@ pub(crate) fn signs_client_certificates(cluster: &ConsulCluster) -> bool {
         && !configurations(spec).iter().any(disables_ca)
 }
 
+/// The warning about a cluster with external addresses that is not fully protected.
+pub(crate) fn exposure_warning(cluster: &ConsulCluster) -> Option<String> {
+    cluster.spec.external_access.as_ref()?;
+    let Stages { gossip, tls, acl } = stages(cluster);
+    let parts = [(gossip, "gossip encryption"), (tls, "TLS"), (acl, "ACLs")];
+    let missing = parts.into_iter().filter(|(stage, _)| *stage < Stage::Full);
+    let missing: Vec<&str> = missing.map(|(_, name)| name).collect();
+    (!missing.is_empty()).then(|| {
+        format!(
+            "spec.externalAccess exposes the servers without {}, so whoever reaches them may be able to join and to write: enable gossip, tls and acl, or restrict access with a firewall",
+            missing.join(", ")
+        )
+    })
+}
+
 /// Whether agents serve HTTP.
 pub(crate) fn has_http(cluster: &ConsulCluster) -> bool {
     let only = cluster.spec.tls.as_ref().is_none_or(|tls| tls.https_only);

@@ -128,7 +128,10 @@ fn report<'a>(
 ) -> BoxFuture<'a, Result<bool, Error>> {
     async move {
         let reference = driver.cluster().object_ref(&());
-        if let Some(event) = driver.rebuild_event() {
+        for event in [driver.rebuild_event(), events::exposure(driver.cluster())]
+            .into_iter()
+            .flatten()
+        {
             worker.publish_once(key, &reference, event).await;
         }
         // Rejected steps are reported; all other errors are expected to pass.
@@ -253,7 +256,8 @@ fn carry_out<'a>(
             )
             | Step::Stalled(Stall::CopyFailed { .. }) => driver.reconcile_steady(observed).await,
             Step::Hibernated { .. } => driver.renew_certificates_at_rest(observed).await,
-            Step::Wait(Waiting::Federation(FederationCheck::Join(_))) if driver.may_change() => {
+            Step::Wait(Waiting::Federation(_)) if driver.may_change() => {
+                driver.take_up_export().await?;
                 driver.reconnect(observed).await;
                 driver.renew_due_certificates(observed).await
             }

@@ -399,6 +399,8 @@ impl Kube {
         let live = self.objects.clients.as_ref();
         desired.client_revision = objects::client_set(&self.cluster, &image, live).1;
         desired.live_settings = Settings::of(&self.cluster).live_hash();
+        desired.is_federated =
+            crate::security::federation::is_active(&self.cluster, self.secrets.as_ref());
         let has_token = crate::security::stages(&self.cluster).acl > Stage::Disabled;
         desired.lacks_token = !has_token && AgentAcl::of(&self.cluster.spec).denies();
         Ok((desired, objects::resizable(&servers)))

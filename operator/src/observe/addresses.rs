@@ -9,6 +9,9 @@ pub struct Addresses {
     /// Why a server has no external address yet. No server can start with the spec until it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<String>,
+    /// The same for a server that is to be added, which concerns no other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_for_new: Option<String>,
     /// Node names of the servers that advertise an address of a former spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outdated: Vec<String>,

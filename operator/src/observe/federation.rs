@@ -18,6 +18,8 @@ pub struct Federation {
     /// Whether the agents of a secondary datacenter still have the exported certificates, which the
     /// operator cannot renew.
     pub has_exported_certificates: bool,
+    /// Whether the Secret was exported again, with a gossip key that the agents do not have.
+    pub has_other_key: bool,
     /// All datacenters that the leader or the operator knows, including its own. Absent if the leader does
     /// not say.
     pub datacenters: Option<BTreeMap<String, Datacenter>>,

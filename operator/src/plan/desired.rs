@@ -48,7 +48,7 @@ pub struct Desired {
     pub lacks_token: bool,
     /// Name of the datacenter, in lower case.
     pub datacenter: String,
-    /// Whether the spec has a federation.
+    /// Whether the spec has a federation, or other datacenters are left of one.
     pub is_federated: bool,
     /// The primary datacenter, if this is a secondary one.
     pub secondary_of: Option<String>,

@@ -38,7 +38,9 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
 
 /// The wait that takes the place of a step which would start a server without its address.
 pub(super) fn wait_for_address(step: &Step, observed: &Observed) -> Option<Step> {
-    let missing = observed.addresses.missing.as_ref()?;
+    let adds = matches!(step, Step::StartServers(_) | Step::StartAgain(_));
+    let for_new = observed.addresses.missing_for_new.as_ref().filter(|_| adds);
+    let missing = observed.addresses.missing.as_ref().or(for_new)?;
     let starts = matches!(
         step,
         Step::Reserve { .. }

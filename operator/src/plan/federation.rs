@@ -8,7 +8,7 @@ use std::fmt::{self, Display, Formatter};
 use serde::{Deserialize, Serialize};
 
 use super::cluster_state::ClusterState;
-use super::{Step, Waiting};
+use super::{Stall, Step, Waiting};
 use crate::observe::Replication;
 
 /// Type of the condition that says whether gossip and requests reach all other datacenters.
@@ -45,6 +45,9 @@ pub(super) fn connect(state: &ClusterState<'_>) -> Option<Step> {
 /// readiness. The driver records the federation as verified when it gets past this stage.
 pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
     let federation = &state.observed.federation;
+    if let Some(stall) = locked_out(state) {
+        return Some(stall);
+    }
     if state.desired.secondary_of.is_none() || federation.verified || state.leader.is_none() {
         return None;
     }
@@ -70,7 +73,8 @@ fn connection(state: &ClusterState<'_>) -> Option<Step> {
         return wait(FederationCheck::Members);
     }
     let Some(datacenter) = federation.alive(primary) else {
-        return wait(FederationCheck::Join(federation.primary_addresses.clone()));
+        let addresses = federation.primary_addresses.clone();
+        return locked_out(state).or(wait(FederationCheck::Join(addresses)));
     };
     match (&datacenter.error, &federation.replication) {
         (Some(error), _) => wait(FederationCheck::Request(error.clone())),
@@ -80,6 +84,23 @@ fn connection(state: &ClusterState<'_>) -> Option<Step> {
         }
         (None, Replication::Running) => None,
     }
+}
+
+/// The stall of a secondary datacenter that has missed the primary's gossip key, also of one that was
+/// created again with the Secret of an earlier one.
+fn locked_out(state: &ClusterState<'_>) -> Option<Step> {
+    let federation = &state.observed.federation;
+    let primary = state.desired.secondary_of.as_ref()?;
+    let is_apart = federation.datacenters.is_some() && federation.alive(primary).is_none();
+    (is_apart && federation.has_other_key).then(|| {
+        Step::Stalled(Stall::Refused {
+            step: format!("join the primary datacenter {primary}"),
+            error: format!(
+                "the exported Secret has another gossip key than the agents: take a snapshot if this datacenter has data, then delete the ConsulCluster, its volume claims and Secret {}, and create it again",
+                crate::names::cluster_secrets(&state.desired.name)
+            ),
+        })
+    })
 }
 
 fn wait(check: FederationCheck) -> Option<Step> {

@@ -95,7 +95,7 @@ pub(crate) fn decide(
     }
     // Another datacenter may be away for longer than the certificates are valid.
     let key_wait = match continue_key_rotation(cluster, secrets, evidence) {
-        Some(wait @ Action::Wait(_)) if cluster.spec.federation.is_some() => Some(wait),
+        Some(wait @ Action::Wait(_)) if federation::is_active(cluster, Some(secrets)) => Some(wait),
         Some(next) => return next,
         None => None,
     };
@@ -144,6 +144,10 @@ fn continue_key_rotation(
     match gossip_key::next(secrets, pools, evidence.now)? {
         save @ Action::Save(..) => {
             federation::wait_for_key(cluster, secrets, evidence.records.as_ref()).or(Some(save))
+        }
+        change @ Action::Keyring(KeyOp::Use | KeyOp::Remove, _) => {
+            federation::wait_for_presence(cluster, secrets, evidence.records.as_ref())
+                .or(Some(change))
         }
         other => Some(other),
     }

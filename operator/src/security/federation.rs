@@ -35,6 +35,8 @@ pub(crate) struct State {
     pub primary_addresses: Vec<String>,
     /// Whether a secondary datacenter has once passed all checks.
     pub verified: bool,
+    /// SHA-256 of the gossip key in the last export that fitted. Empty if that is unknown.
+    pub exported_key: String,
     /// The CAs of the other datacenters.
     pub trusted: BTreeMap<String, Trusted>,
 }
@@ -77,7 +79,7 @@ impl State {
             replication_token: token.map(str::to_owned),
             primary_addresses: Vec::deserialize(&config["retry_join_wan"]).unwrap_or_default(),
             verified: true,
-            trusted: BTreeMap::new(),
+            ..State::default()
         }
     }
 }
@@ -92,6 +94,13 @@ impl ClusterSecrets {
     }
 }
 
+/// Whether other datacenters depend on this one. Removing `spec.federation` does not end that: their
+/// policies have to be deleted.
+pub(crate) fn is_active(cluster: &ConsulCluster, secrets: Option<&ClusterSecrets>) -> bool {
+    cluster.spec.federation.is_some()
+        || secrets.is_some_and(|secrets| !secrets.federation.trusted.is_empty())
+}
+
 /// Takes over what has changed elsewhere: the CAs of other datacenters, and in a secondary one the
 /// gossip key and the exported Secret.
 pub(super) fn follow(
@@ -101,13 +110,20 @@ pub(super) fn follow(
     evidence: &Evidence,
 ) -> Option<Action> {
     let mut kept = secrets.clone();
-    let why = if cluster.spec.federation.is_none() {
-        kept.federation = State::default();
-        "the cluster no longer trusts other datacenters"
+    let why = if cluster.spec.secondary_of().is_none()
+        && kept.federation.replication_token.take().is_some()
+    {
+        "the cluster is no longer a secondary datacenter"
     } else if let Some(Ok(export)) = &user_secrets.federation
         && export.update(&mut kept.federation)
     {
         "the exported Secret changed"
+    } else if let Some(Ok(export)) = &user_secrets.federation
+        && export.gossip_key == secrets.gossip_key
+        && digest_of(&export.gossip_key) != secrets.federation.exported_key
+    {
+        kept.federation.exported_key = digest_of(&export.gossip_key);
+        "the exported Secret has the current gossip key"
     } else if let Some(key) = key_of_primary(cluster, secrets, evidence) {
         kept.gossip_key = key;
         kept.gossip_key_created = evidence.now;
@@ -191,11 +207,23 @@ pub(super) fn publish(
         .filter(|records| records.is_writable)?;
     let published = records.all.get(&cluster.spec.agent_datacenter());
     let serial = published.map_or(0, |record| record.serial);
+    let next_key = match cluster.spec.secondary_of() {
+        Some(primary) => records
+            .all
+            .get(primary)
+            .map(|record| record.next_key.clone()),
+        None => secrets.gossip_next.as_deref().map(digest_of),
+    };
+    // Agents that start with the next key cannot gossip until it is in use. So no datacenter stores it
+    // before all have shown that they are ready to.
+    let is_accepted = wait_for_acceptance(cluster, secrets, Some(records)).is_none();
+    let key = secrets.gossip_next.as_ref().filter(|_| is_accepted);
     let record = Record {
         serial,
         authorities: secrets.authorities.clone(),
         trusts: digests(&secrets.server_authorities()),
-        gossip_key: digest_of(secrets.gossip_next.as_ref().unwrap_or(&secrets.gossip_key)),
+        gossip_key: digest_of(key.unwrap_or(&secrets.gossip_key)),
+        next_key: next_key.unwrap_or_default(),
         is_expected: false,
     };
     let serial = evidence.now.max(serial.saturating_add(1));
@@ -217,7 +245,7 @@ pub(super) fn wait_for_trust(
     let needed = digests(&next.authorities);
     // An expected datacenter starts with the primary's CA, and reads the records of the others.
     let is_secondary = cluster.spec.secondary_of().is_some();
-    let trusts = |record: &Record| {
+    let trusts = |_: &str, record: &Record| {
         record.trusts.is_superset(&needed) || (record.is_expected && is_secondary)
     };
     wait_for_others(cluster, secrets, records, trusts, "to trust the new CA")
@@ -231,13 +259,49 @@ pub(super) fn wait_for_key(
     records: Option<&Records>,
 ) -> Option<Action> {
     let key = digest_of(secrets.gossip_next.as_ref()?);
-    let has_key = |record: &Record| record.gossip_key == key;
+    let has_key = |_: &str, record: &Record| record.gossip_key == key;
+    wait_for_acceptance(cluster, secrets, records).or_else(|| {
+        wait_for_others(
+            cluster,
+            secrets,
+            records,
+            has_key,
+            "to store the new gossip key",
+        )
+    })
+}
+
+fn wait_for_acceptance(
+    cluster: &ConsulCluster,
+    secrets: &ClusterSecrets,
+    records: Option<&Records>,
+) -> Option<Action> {
+    let key = digest_of(secrets.gossip_next.as_ref()?);
+    let accepts = |_: &str, record: &Record| record.next_key == key;
     wait_for_others(
         cluster,
         secrets,
         records,
-        has_key,
-        "to store the new gossip key",
+        accepts,
+        "to accept the new gossip key",
+    )
+    .or_else(|| wait_for_presence(cluster, secrets, records))
+}
+
+/// The wait before a change of the keyring. That succeeds without a datacenter which gossip has forgotten.
+pub(super) fn wait_for_presence(
+    cluster: &ConsulCluster,
+    secrets: &ClusterSecrets,
+    records: Option<&Records>,
+) -> Option<Action> {
+    let is_alive =
+        |name: &str, _: &Record| records.is_some_and(|records| records.alive.contains(name));
+    wait_for_others(
+        cluster,
+        secrets,
+        records,
+        is_alive,
+        "to bring its servers back for the new gossip key",
     )
 }
 
@@ -245,17 +309,24 @@ fn wait_for_others(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
     records: Option<&Records>,
-    is_done: impl Fn(&Record) -> bool,
+    is_done: impl Fn(&str, &Record) -> bool,
     what: &str,
 ) -> Option<Action> {
-    cluster.spec.federation.as_ref()?;
+    if !is_active(cluster, Some(secrets)) {
+        return None;
+    }
     let Some(records) = records else {
         return Some(Action::Wait(
             "a server to return the records of the other datacenters".to_owned(),
         ));
     };
     let mut others = secrets.federation.trusted.keys();
-    let name = others.find(|name| !records.all.get(*name).is_some_and(&is_done))?;
+    let name = others.find(|name| {
+        !records
+            .all
+            .get(*name)
+            .is_some_and(|record| is_done(name, record))
+    })?;
     let remedy = match cluster.spec.secondary_of() == Some(name) {
         true => String::new(),
         false => format!(

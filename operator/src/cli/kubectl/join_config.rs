@@ -70,6 +70,9 @@ pub(super) async fn run(context: &KubeContext, args: &JoinArgs) -> anyhow::Resul
             "gossip encryption, TLS or ACLs of \"{name}\" are being changed: try again when status.security has no message"
         );
     }
+    if let Some(warning) = security::exposure_warning(&cluster) {
+        eprintln!("warning: {warning}");
+    }
     let mut token = None;
     if stages.acl > Stage::Disabled {
         let api = AclApi::new(context, &cluster).await?;

@@ -99,6 +99,16 @@ pub(crate) fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEve
     events
 }
 
+/// The Event for a formed cluster with external addresses that is not fully protected.
+pub(crate) fn exposure(cluster: &crate::crd::ConsulCluster) -> Option<ClusterEvent> {
+    cluster.status.as_ref()?.cluster_id.as_ref()?;
+    Some(ClusterEvent {
+        reason: "UnprotectedAccess",
+        note: crate::security::exposure_warning(cluster)?,
+        warning: true,
+    })
+}
+
 /// The Event for a status that another operator has written while this one was the leader.
 pub(crate) fn second_operator(other: &str, own: &str) -> ClusterEvent {
     ClusterEvent {

@@ -32,6 +32,8 @@ pub(super) struct Balancers {
     data: Data,
     /// Services without an address.
     problems: Vec<Problem>,
+    /// Why a server that is to be added has no address.
+    missing_for_new: Option<String>,
 }
 
 /// Key in the ConfigMap with the UID of a pod that was started with a former address.
@@ -50,6 +52,17 @@ pub(crate) fn recorded_address(data: &Data, ordinal: usize) -> Option<IpAddr> {
     let pools = Pools::LanAndWan;
     let file: Value = serde_json::from_str(data.get(&pools.file(ordinal))?).ok()?;
     file[pools.key()].as_str()?.parse().ok()
+}
+
+/// An address of a load balancer: `before` if it still has that.
+fn assigned(service: Option<&Service>, before: Option<IpAddr>) -> Option<IpAddr> {
+    let entries = ingress(service?);
+    let all: Vec<IpAddr> = entries
+        .filter_map(|entry| entry.ip.as_ref()?.parse().ok())
+        .collect();
+    before
+        .filter(|before| all.contains(before))
+        .or(all.first().copied())
 }
 
 fn template(objects: &KubeObjects) -> Option<&PodSpec> {
@@ -98,39 +111,46 @@ impl Balancers {
                 let service_name = names::server_pod(&name, ordinal);
                 let service = services.iter().find(|one| one.name_any() == service_name);
                 let user = pod.filter(|_| in_pod.is_some()).and_then(|pod| pod.uid());
-                found.add(ordinal, service_name, service, recorded, user);
+                let advertises = in_pod.is_some() || (exists && in_template.is_some());
+                let kept = recorded_address(recorded, ordinal).filter(|_| advertises);
+                let current = assigned(service, recorded_address(recorded, ordinal));
+                if current.is_none() {
+                    let is_new = objects.servers.is_some() && !exists;
+                    found.add_problem(&service_name, service, kept.is_some(), is_new);
+                }
+                // A load balancer that is being replaced may get its address back.
+                if let Some(address) = current.or(kept) {
+                    found.add(ordinal, address, recorded, user);
+                }
             }
         }
         found
     }
 
-    /// Adds the address of a server. `user` is the UID of its pod, if that advertises the recorded one.
-    fn add(
+    /// Adds a Service without an address. That of a server which is to be added holds up no other server.
+    fn add_problem(
         &mut self,
-        ordinal: usize,
-        name: String,
+        name: &str,
         service: Option<&Service>,
-        recorded: &Data,
-        user: Option<String>,
+        has_former: bool,
+        is_new: bool,
     ) {
-        let entries = || service.into_iter().flat_map(ingress);
-        let assigned: Vec<IpAddr> = entries()
-            .filter_map(|entry| entry.ip.as_ref()?.parse().ok())
-            .collect();
-        let before = recorded_address(recorded, ordinal);
-        let kept = before.filter(|before| assigned.contains(before));
-        let current = kept.or(assigned.first().copied());
-        // A load balancer that is being replaced may get its address back.
-        let address = current.or(before.filter(|_| user.is_some()));
-        if current.is_none() {
-            let host = entries().find_map(|entry| entry.hostname.as_deref());
-            let blocks = match address {
-                Some(_) => Blocks::Nothing,
-                None => Blocks::Servers,
-            };
-            self.problems.push(Problem::no_address(&name, host, blocks));
+        let mut entries = service.into_iter().flat_map(ingress);
+        let host = entries.find_map(|entry| entry.hostname.as_deref());
+        let blocks = match has_former || is_new {
+            true => Blocks::Nothing,
+            false => Blocks::Servers,
+        };
+        let problem = Problem::no_address(name, host, blocks);
+        if is_new {
+            self.missing_for_new.get_or_insert(problem.to_string());
         }
-        let Some(address) = address else { return };
+        self.problems.push(problem);
+    }
+
+    /// Adds the address of a server. `user` is the UID of its pod, if that advertises the recorded one.
+    fn add(&mut self, ordinal: usize, address: IpAddr, recorded: &Data, user: Option<String>) {
+        let before = recorded_address(recorded, ordinal);
         for pools in Pools::ALL {
             let file = json!({pools.key(): address});
             self.data.insert(pools.file(ordinal), file.to_string());
@@ -198,6 +218,7 @@ impl Kube {
         let missing = problems.find(|problem| problem.blocks.servers());
         let mut addresses = Addresses {
             missing: missing.map(ToString::to_string),
+            missing_for_new: balancers.missing_for_new.clone(),
             ..Addresses::default()
         };
         let wanted = objects::advertising(template(&self.objects));

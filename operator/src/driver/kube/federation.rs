@@ -50,7 +50,7 @@ impl Kube {
         observed: &'a Observed,
     ) -> BoxFuture<'a, Federation> {
         async move {
-            if self.cluster.spec.federation.is_none() {
+            if !self.desired.is_federated {
                 return Federation::default();
             }
             let mut found = self.recorded_federation();
@@ -94,6 +94,7 @@ impl Kube {
             verified: secrets.federation.verified,
             is_unprotected: !secrets.stages.are_full(),
             primary_addresses: addresses.clone(),
+            has_other_key: export.is_some_and(|export| export.has_other_key(secrets)),
             has_exported_certificates: !has_own,
             ..Federation::default()
         }
@@ -171,6 +172,22 @@ impl Kube {
             }))
         }
         .boxed()
+    }
+
+    /// Stores the token and the addresses of a changed export in a cluster that is not steady yet.
+    ///
+    /// # Errors
+    /// The API server's.
+    pub async fn take_up_export(&self) -> Result<(), Error> {
+        let (Some(secrets), Some(Ok(export))) = (&self.secrets, &self.user_secrets.federation)
+        else {
+            return Ok(());
+        };
+        let mut secrets = Box::new(secrets.clone());
+        if export.update(&mut secrets.federation) {
+            self.save_secrets(&secrets).await?;
+        }
+        Ok(())
     }
 
     /// Joins a secondary datacenter to a primary that it does not see, and lets its leader load a replaced

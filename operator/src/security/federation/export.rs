@@ -74,6 +74,7 @@ impl Export {
             authorities: self.authorities.clone(),
             trusts: digests(&self.authorities),
             gossip_key: digest_of(&self.gossip_key),
+            next_key: String::new(),
             is_expected: true,
         }
     }
@@ -207,14 +208,24 @@ impl Export {
         };
         let mut state = State {
             trusted: BTreeMap::from([(self.primary.clone(), primary)]),
+            exported_key: digest_of(&self.gossip_key),
             ..State::default()
         };
         self.update(&mut state);
         state
     }
 
+    /// Whether this is a later export with a gossip key that the agents do not have. Their keyrings only get
+    /// one from the primary, over gossip.
+    pub(crate) fn has_other_key(&self, secrets: &ClusterSecrets) -> bool {
+        let known = &secrets.federation.exported_key;
+        !known.is_empty()
+            && *known != digest_of(&self.gossip_key)
+            && self.gossip_key != secrets.gossip_key
+    }
+
     /// Sets the token and the addresses, which a later export may change. Returns whether it did.
-    pub(super) fn update(&self, state: &mut State) -> bool {
+    pub(crate) fn update(&self, state: &mut State) -> bool {
         let token = state
             .replication_token
             .replace(self.replication_token.clone());

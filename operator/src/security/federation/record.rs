@@ -36,6 +36,8 @@ pub(crate) struct Record {
     pub trusts: BTreeSet<String>,
     /// SHA-256 of the gossip key that it starts agents with. In the primary: that it is about to.
     pub gossip_key: String,
+    /// SHA-256 of the key that the primary proposes, which a secondary datacenter repeats. Empty if there is none.
+    pub next_key: String,
     /// Whether it only describes an exported Secret, because the datacenter has not joined yet.
     pub is_expected: bool,
 }

@@ -103,3 +103,11 @@ fn the_script_installs_any_text_for_the_group_of_the_package() {
     let backup = fs::read_to_string(directory.path().join("agent.json~"));
     assert_eq!(backup.unwrap(), "old");
 }
+
+#[test]
+fn external_access_without_protection_has_a_warning() {
+    assert_eq!(security::exposure_warning(&cluster("").0), None);
+    let (open, _) = cluster("acl: {enabled: false}, tls: {mode: Disabled}");
+    let warning = security::exposure_warning(&open).unwrap();
+    assert!(warning.contains("without TLS, ACLs, so"), "{warning}");
+}

@@ -112,3 +112,15 @@ fn only_the_pod_with_a_former_address_is_outdated() {
     objects.pods[2].metadata.uid = Some("uid-new".to_owned());
     assert!(former(&Balancers::new(&cluster, &objects, &moved, &again.data)).is_empty());
 }
+
+#[test]
+fn a_new_server_without_an_address_holds_up_no_other() {
+    let (five, objects) = (
+        BALANCED.replace('3', "5"),
+        running(BALANCED, &[BALANCED; 3]),
+    );
+    let found = with_addresses(&[1, 2, 3, 4]);
+    let balancers = Balancers::new(&cluster(&five), &objects, &found, &Data::new());
+    assert_eq!(balancers.problems()[0].blocks, Blocks::Nothing);
+    assert!(balancers.missing_for_new.unwrap().contains("demo-server-4"));
+}
