@@ -299,6 +299,9 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
             Waiting::FlagInGossip { .. } | Waiting::Member(_) | Waiting::Copy { .. } => {
                 Phase::Settling
             }
+            Waiting::Federation(_) => Phase::Settling,
+            Waiting::Address(_) if forming => Phase::Preparing,
+            Waiting::Address(_) => Phase::Updating,
             Waiting::Death(_) => Phase::Scaling,
             Waiting::Backup(_) | Waiting::Hibernation(_) => Phase::Hibernating,
             Waiting::Unsafe(_) if !flagged => Phase::Updating,
