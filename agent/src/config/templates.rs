@@ -182,15 +182,15 @@ mod tests {
             ),
             (
                 r#", "bind_addr": "{{ GetInterfaceIP `eth9` }}""#,
-                r#"bind_addr: "{{ GetInterfaceIP `eth9` }}" gives no address on this machine"#,
+                r#"bind_addr: "{{ GetInterfaceIP `eth9` }}" resolves to no address on this machine"#,
             ),
             (
                 r#", "retry_join": ["{{ GetInterfaceIP `eth9` }}"]"#,
-                r#"retry_join: "{{ GetInterfaceIP `eth9` }}" gives no address on this machine"#,
+                r#"retry_join: "{{ GetInterfaceIP `eth9` }}" resolves to no address on this machine"#,
             ),
             (
                 r#", "serf_lan": "{{ GetAllInterfaces | join `address` ` ` }}""#,
-                r#"serf_lan: "{{ GetAllInterfaces | join `address` ` ` }}" gives several addresses: 127.0.0.1 10.0.0.1 8.8.4.4. Select one"#,
+                r#"serf_lan: "{{ GetAllInterfaces | join `address` ` ` }}" resolves to several addresses: 127.0.0.1 10.0.0.1 8.8.4.4. Select one"#,
             ),
             (
                 r#", "node_id": "{{ GetPrivateIP }}""#,
