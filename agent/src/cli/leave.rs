@@ -10,12 +10,26 @@ use super::{CommandResult, Failure, Io, flags};
 struct Flags {
     #[command(flatten)]
     api: ApiFlags,
+    /// Leave only if the agent has this node name
+    #[arg(long)]
+    node: Option<String>,
 }
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let flags: Flags = flags::parse("leave", args)?;
     let client = flags.api.client(io)?;
+    if let Some(wanted) = &flags.node {
+        let own = client.self_().await;
+        let node = own
+            .map_err(Failure::because("Error querying the agent"))?
+            .config
+            .node_name;
+        if node != *wanted {
+            let text = format!("This agent is {node}, not {wanted}: run the command on {wanted}");
+            return Err(Failure::Message(text));
+        }
+    }
     client
         .leave()
         .await

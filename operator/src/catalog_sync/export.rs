@@ -305,7 +305,7 @@ impl Planner {
                 )
             }
             Some(owner) => format!(
-                "belongs to the sync {}: {other}, or deregister the node if that sync is gone for good",
+                "belongs to the sync {}: {other}, or deregister the node if that sync is permanently gone",
                 excerpt(owner)
             ),
             None if node.is_of_a_sync() => format!(

@@ -40,6 +40,8 @@ fn failed_agents_are_removed_and_the_number_of_voters_is_corrected() {
 fn the_first_server_is_restarted_without_its_flag() {
     let mut cluster = Cluster::bootstrapped();
     let remedy = wait_for_problem(&cluster, "B", "bootstrap-flag", "agent leave");
+    let refusal = super::shell(&cluster, "B", remedy.field(1, "Command")).failure();
+    assert!(refusal.contains("This agent is B, not A"), "{refusal}");
     remedy.run(&cluster, 1).success();
     cluster["A"].wait_for_exit();
     cluster["A"].start(&["-server", &remedy.retry_join(2)]);

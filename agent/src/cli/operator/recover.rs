@@ -55,6 +55,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         io.out,
         "Wrote {}.\n\n\
          Next: restart the agent on {name}. It becomes the only voter, and other remaining servers rejoin.\n\
+         Then start new servers with empty data directories, and join them.\n\
          Never start a lost server with its old data: run 'agent operator raft set-aside -data-dir=DIR' there first.\n\
          If the quorum returns before the restart, the file has no effect.",
         path.display()

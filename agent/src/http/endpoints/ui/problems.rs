@@ -160,6 +160,11 @@ fn failed_members(observed: &ClusterObservations, servers: &[ServerHealth]) -> O
     Some(Problem::new(Kind::FailedMembers, Warning, what, steps))
 }
 
+/// A step that makes the agent on `node` leave, and no other that the shell's address may point to.
+fn leave(text: String, node: &str) -> Step {
+    Step::agent(text, "leave", &[&format!("-node={node}")]).on(node)
+}
+
 fn force_leave(node: &str) -> Step {
     let text = format!("If {node} is permanently gone, remove it instead:");
     match node.starts_with('-') {

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use super::leave;
 use crate::node::{Cause, ClusterObservations};
 use agent_gossip::affiliation::Outsider;
 use agent_types::alarm::{Alarm, AlarmKind};
@@ -66,12 +67,7 @@ fn refused_join(address: SocketAddr, outsider: Option<&Outsider>) -> Vec<Step> {
     )];
     match outsider {
         Some(Outsider::Orphan(node)) => steps.extend([
-            Step::agent(
-                format!("No server of the cluster of {node} is alive. To move {node} to the other cluster, run on {node}:"),
-                "leave",
-                &[],
-            )
-            .on(node),
+            leave(format!("No server of the cluster of {node} is alive. To move {node} to the other cluster, run on {node}:"), node),
             Step::manual(format!("Start the agent on {node} again.")),
         ]),
         Some(Outsider::Stray { node, is_only_server: true }) => steps.extend([

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::super::cluster::{last_contact, member};
-use super::{force_leave, list};
+use super::{force_leave, leave, list};
 use crate::leader::autopilot::{ClusterHealth, ServerHealth};
 use crate::node::ClusterObservations;
 use agent_gossip::Status;
@@ -22,8 +22,8 @@ pub(super) fn problems(
     if servers.len() > 1 {
         let cluster = Cluster { observed, servers };
         found.extend((health.failure_tolerance == 0).then(|| cluster.no_tolerance()));
-        found.extend(cluster.even_voters());
         found.extend(cluster.bootstrap_flags());
+        found.extend(cluster.even_voters());
         found.extend(cluster.mixed_releases());
     }
     found
@@ -137,7 +137,7 @@ impl Cluster<'_> {
                 "{voters} voters tolerate no more failures than {}.",
                 voters - 1
             ),
-            vec![self.add_server(), Step::agent(text, "leave", &[]).on(name)],
+            vec![self.add_server(), leave(text, name)],
         ))
     }
 
@@ -153,12 +153,7 @@ impl Cluster<'_> {
             let steps = match self.repair_first() {
                 Some(step) => vec![step],
                 None => vec![
-                    Step::agent(
-                        format!("On {name}, stop the server gracefully:"),
-                        "leave",
-                        &[],
-                    )
-                    .on(name),
+                    leave(format!("On {name}, stop the server gracefully:"), name),
                     Step::manual(format!(
                         "Start the agent on {name} again, without `bootstrap` and with {}.",
                         self.retry_join(name)

@@ -155,7 +155,7 @@ fn each_problem_has_a_remedy() {
         (|c| { c.servers[2].healthy = false; c.servers[2].last_index = 500; }, Warning, "Server s3 is not healthy: it last answered the leader 2ms ago, and is 400 log entries behind.", "`agent status`"),
         (|c| { c.member(1).tags.insert("bootstrap", "1"); c.lose(2, Status::Failed); }, Warning, "runs with `-bootstrap`", "Repair the unhealthy servers first: s2."),
         (|c| if let Some(health) = &mut c.observed.health { health.failure_tolerance = 0 }, Warning, "The failure tolerance is 0", "Start one more server"),
-        (|c| *c = Cluster::of(4), Warning, "4 voters tolerate no more failures than 3.", "on s4: `agent leave`"),
+        (|c| *c = Cluster::of(4), Warning, "4 voters tolerate no more failures than 3.", "on s4: `agent leave -node=s4`"),
         (|c| c.member(1).tags.insert("bootstrap", "1"), Warning, "Server s1 runs with `-bootstrap`, although the cluster has 3 servers.", r#"`retry_join = ["127.0.0.2:8301", "127.0.0.3:8301"]`"#),
         (|c| { c.member(2).tags.insert("release", "0.10.0"); c.member(3).tags.insert("release", "0.9.1"); }, Warning, "0.2.0 or older on s1; 0.9.1 on s3; 0.10.0 on s2.", "Install 0.10.0 on s1, s3,"),
         (|c| c.observed.certificates = certificate(NOW + 29 * DAY), Warning, "The TLS certificate /etc/a.pem of s1 expires at 1972-10-26T00:00:00Z.", "`agent reload`"),
