@@ -205,6 +205,28 @@ async function waitForProperty(locator, name, value) {
 }
 
 /**
+ * Holds back the page's requests to some URLs until `release` is called.
+ * @param {import("playwright-core").Page} page
+ * @param {RegExp} url
+ */
+export async function hold(page, url) {
+  let release = () => {};
+  let arrive = () => {};
+  const released = new Promise((resolve) => {
+    release = () => resolve(undefined);
+  });
+  const arrived = new Promise((resolve) => {
+    arrive = () => resolve(undefined);
+  });
+  await page.route(url, async (route) => {
+    arrive();
+    await released;
+    await route.continue();
+  });
+  return { arrived, release };
+}
+
+/**
  * A request to the API, for what a test needs before it looks.
  * @param {"GET" | "PUT" | "POST" | "DELETE"} method
  * @param {string} path

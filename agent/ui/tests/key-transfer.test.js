@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { after, test } from "node:test";
-import { api, assertAccessible, open, servers } from "./browser.js";
+import { api, assertAccessible, hold, open, servers } from "./browser.js";
 
 const ROOT = "ui-transfer/";
 const FLAGS = "18446744073709551615";
@@ -84,4 +84,31 @@ test("an import stays inside the folder, and a wrong file is refused with the pl
   await dialog.getByRole("button", { name: "Import keys" }).click();
   await page.getByText("Imported 1 key.").waitFor();
   assert.equal(await raw("b/elsewhere/key"), "1");
+});
+
+test("closing the dialog or leaving the page stops an import", async (context) => {
+  const page = await open(context, "dc1/kv/");
+  const text = JSON.stringify(["1", "2", "3"].map((key) => ({ key, value: btoa(key) })));
+  for (const way of ["cancel", "escape", "leave"]) {
+    await api("PUT", `/v1/kv/${ROOT}${way}/in/`, "");
+    await page.goto(`${servers[0]}/ui/dc1/kv/${ROOT}${way}/`);
+    await page.getByRole("link", { name: "in/" }).click();
+    await page.getByRole("heading", { level: 1, name: /^in/ }).waitFor();
+    const write = await hold(page, new RegExp(`${way}.*cas=`));
+    const dialog = await choose(page, text);
+    await dialog.getByRole("button", { name: "Import keys" }).click();
+    await write.arrived;
+    if (way === "cancel") {
+      await dialog.getByRole("button", { name: "Cancel" }).click();
+    } else if (way === "escape") {
+      await page.keyboard.press("Escape");
+    } else {
+      await page.goBack();
+    }
+    await page.locator("dialog").waitFor({ state: "detached" });
+    write.release();
+    assert.match(await page.getByText(/Stopped after|Imported 3 keys/).innerText(), /Stopped after 1 of 3 keys/);
+    const folder = `${ROOT}${way}/in/`;
+    assert.deepEqual(await api("GET", `/v1/kv/${folder}?keys`), [folder, `${folder}1`]);
+  }
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { before, test } from "node:test";
-import { api, assertAccessible, open, waitForCursor, waitForValue } from "./browser.js";
+import { api, assertAccessible, hold, open, waitForCursor, waitForValue } from "./browser.js";
 
 const ROOT = "ui-key/";
 
@@ -199,6 +199,51 @@ test("YAML and HCL are checked before they are saved, and lines have numbers", a
     await save(page);
     assert.equal(String(await read(name)), long);
   }
+});
+
+test("a version that is stored during the syntax check is not overwritten", async (context) => {
+  await api("PUT", kv("again.yaml"), "a: first");
+  const page = await openKey(context, "again.yaml");
+  await page.getByLabel("Value").fill("a: mine");
+  await api("PUT", kv("again.yaml"), "a: seen");
+  await page.getByRole("button", { name: "Compare" }).click();
+  const check = await hold(page, /ui\/syntax/);
+  await page.getByRole("button", { name: "Overwrite with my version" }).click();
+  await api("PUT", kv("again.yaml"), "a: unseen");
+  await page.getByRole("region", { name: "Differences" }).getByText("unseen").waitFor();
+  check.release();
+  await page.getByText(/Saved\.|changed this key again/).waitFor();
+  assert.equal(String(await read("again.yaml")), "a: unseen");
+});
+
+test("discarding during the syntax check stops the save", async (context) => {
+  await api("PUT", kv("discard.yaml"), "a: first");
+  const page = await openKey(context, "discard.yaml");
+  /** @type {(string | null)[]} */
+  const written = [];
+  page.on("request", (request) => request.method() === "PUT" && written.push(request.url()));
+  await page.getByLabel("Value").fill("a: discarded");
+  const check = await hold(page, /ui\/syntax/);
+  await page.getByRole("button", { name: "Save" }).click();
+  await check.arrived;
+  await page.getByRole("button", { name: "Discard changes" }).click();
+  await waitForValue(page.getByLabel("Value"), "a: first");
+  check.release();
+  await page.getByLabel("Value").fill("a: kept");
+  await save(page);
+  assert.equal(String(await read("discard.yaml")), "a: kept");
+  assert.equal(written.length, 1);
+});
+
+test("a value is saved unchecked if the syntax check is unavailable", async (context) => {
+  await api("PUT", kv("blocked.hcl"), "a = 1");
+  const page = await open(context, `dc1/kv/${ROOT}blocked.hcl/edit`);
+  await page.route(/ui\/syntax/, (route) => route.fulfill({ status: 403, body: "Endpoint is blocked" }));
+  await page.getByLabel("Value").fill("a = 2");
+  await page.getByRole("button", { name: "Validate" }).click();
+  await page.getByText("The syntax was not checked: Endpoint is blocked").waitFor();
+  await save(page);
+  assert.equal(String(await read("blocked.hcl")), "a = 2");
 });
 
 test("a value above the agent's limit is refused with the limit", async (context) => {

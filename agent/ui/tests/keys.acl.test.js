@@ -90,3 +90,23 @@ test("a token without rights for keys is told so", async (context) => {
   await page.getByText("No keys are visible to you.").waitFor();
   assert.equal(await page.getByRole("main").getByRole("button").count(), 0);
 });
+
+test("an anonymous export says that keys may be missing", async (context) => {
+  await api("PUT", kv("anonymous/open"), "value", management);
+  await api("PUT", kv("anonymous/secret"), "hidden", management);
+  const rules = `key_prefix "${ROOT}anonymous/" { policy = "read" } key "${ROOT}anonymous/secret" { policy = "deny" }`;
+  const secret = await token(context, "anonymous", rules);
+  const page = await open(context, "dc1/login");
+  // Other test files rely on the anonymous token, so another one stands in for it. Like the agent, this omits the header.
+  await page.route(/\/v1\/(kv|internal\/acl)\/(?!.*index=)/, async (route) => {
+    const response = await route.fetch({ headers: { ...route.request().headers(), "x-consul-token": secret } });
+    const { "x-consul-results-filtered-by-acls": _, ...headers } = response.headers();
+    await route.fulfill({ response, headers });
+  });
+  await page.route(/\/v1\/kv\/.*index=/, () => undefined);
+  await page.goto(new URL(`/ui/dc1/kv/${ROOT}anonymous/`, page.url()).href);
+  await page.getByRole("button", { name: "Export" }).click();
+  assert.match(await page.getByText("Exported 1 key.").innerText(), /not logged in, so keys may be missing/);
+  await page.getByText("Only keys for which your token has key:read are shown.").waitFor();
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+});

@@ -11,7 +11,7 @@ import { button, dialog, failure } from "./parts.js";
  * @property {"danger" | "main"} [kind] `danger` unless nothing is lost.
  * @property {() => Promise<void>} [prepare] Finds out what the text says.
  * @property {() => boolean} [isReady] Whether the button can be used.
- * @property {() => Promise<void>} run
+ * @property {(closed: AbortSignal) => Promise<void>} run An action with several steps stops when the dialog is closed.
  */
 
 /** A page makes one, and shows it with `view()`. */
@@ -22,6 +22,8 @@ export class Question {
   error;
   /** @private */
   isRunning = false;
+  /** @private */
+  closing = new AbortController();
 
   /** @param {Pick<import("../lib/page.js").Context, "update" | "say">} context */
   constructor({ update, say }) {
@@ -32,6 +34,7 @@ export class Question {
   /** @param {Asked} asked */
   ask(asked) {
     this.asked = asked;
+    this.closing = new AbortController();
     this.error = undefined;
     this.update();
     asked.prepare?.().then(this.update, (error) => {
@@ -76,7 +79,7 @@ export class Question {
     this.error = undefined;
     this.update();
     try {
-      await asked.run();
+      await asked.run(this.closing.signal);
       // Closing, unlike removing, gives the focus back.
       element?.close();
     } catch (error) {
@@ -91,6 +94,7 @@ export class Question {
 
   /** @private */
   end() {
+    this.closing.abort();
     this.asked = undefined;
     this.update();
   }

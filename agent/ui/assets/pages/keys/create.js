@@ -47,7 +47,7 @@ export function create(context, folder) {
     await saving.run(isFolder ? new Draft(key) : draft, async (content) => {
       if (await writeKey(context, key, content, 0)) {
         isCreated = true;
-        context.say(`Created ${key}.`);
+        context.say(`Created ${key}.${!isFolder && draft.unchecked ? " The syntax was not checked." : ""}`);
         context.go(isFolder ? folderLink(context, key) : keyLink(context, key));
       } else {
         problem = `A ${isFolder ? "folder" : "key"} with this name already exists.`;

@@ -18,6 +18,10 @@ export class Draft {
   base;
   /** What is stored now. @type {Entry | undefined} */
   stored;
+  /** Why the last `check` could not check the syntax. @type {string | undefined} */
+  unchecked;
+  /** Aborted when the draft is reset, which stops a save that is under way. */
+  editing = new AbortController();
 
   /** @param {string} key */
   constructor(key) {
@@ -52,15 +56,22 @@ export class Draft {
 
   /** Drops the user's changes. */
   reset() {
+    this.editing.abort();
+    this.editing = new AbortController();
     this.base = this.stored;
     this.typed = Typed.of(this.stored?.value ?? new Uint8Array(), languageOf(this.key));
     this.flags = this.stored?.flags ?? "0";
     this.errors = {};
   }
 
-  /** Lets the user's changes replace what others have stored meanwhile. */
-  replaceStored() {
-    this.base = this.stored;
+  /**
+   * Lets the user's changes replace what others have stored meanwhile, unless that has changed again.
+   * @param {Entry | undefined} seen The version that the user was shown.
+   */
+  replaceStored(seen) {
+    if (isSame(seen, this.stored)) {
+      this.base = this.stored;
+    }
   }
 
   /**
@@ -82,11 +93,13 @@ export class Draft {
   }
 
   /**
-   * What the user typed, if it can be saved. Otherwise `errors` say why not.
+   * What the user typed, if it can be saved. Otherwise `errors` say why not, or the draft was reset meanwhile.
    * @returns {Promise<Content | undefined>}
    */
   async check() {
     const { typed, flags } = this;
+    const { signal } = this.editing;
+    this.unchecked = undefined;
     this.errors = {};
     if (!areFlags(flags)) {
       this.errors.flags = `Flags must be a number from 0 to ${FLAGS_MAX}.`;
@@ -95,11 +108,13 @@ export class Draft {
       if (typed.form === "json") {
         formatJson(typed.text);
       } else if (typed.form === "yaml" || typed.form === "hcl") {
-        await checkSyntax(this.key, typed.form, typed.text);
+        this.unchecked = await checkSyntax(this.key, typed.form, typed.text, signal);
       }
-      return areFlags(flags) ? { value: typed.bytes(), flags } : undefined;
+      return areFlags(flags) && !signal.aborted ? { value: typed.bytes(), flags } : undefined;
     } catch (error) {
-      this.refuse(error);
+      if (!signal.aborted) {
+        this.refuse(error);
+      }
       return undefined;
     }
   }

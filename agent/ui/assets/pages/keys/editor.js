@@ -47,7 +47,8 @@ export function editor(draft, { update, say }) {
   const validate = async () => {
     const language = draft.typed.form.toUpperCase();
     if (await draft.check()) {
-      say(`Valid ${language}.`);
+      const { unchecked } = draft;
+      say(unchecked ? `The syntax was not checked: ${unchecked}` : `Valid ${language}.`, Boolean(unchecked));
     }
     update();
     showError(draft);

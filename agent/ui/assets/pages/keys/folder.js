@@ -1,5 +1,6 @@
 /** The keys and folders in a folder. */
 
+import { isPartial } from "../../components/hidden.js";
 import { icon } from "../../components/icons.js";
 import { button, failure, field, heading, notice } from "../../components/parts.js";
 import { Question } from "../../components/question.js";
@@ -49,11 +50,11 @@ export function folder(context, folder) {
     const hasFolders = live.data?.some((name) => name.endsWith("/") && name !== folder);
     const names = sorted(isMissing ? undefined : (isDeep && below?.data) || live.data, folder);
     const text = context.option("search");
-    const isPartial = live.isFiltered || (read.isKnown && !read.allowed);
-    const none = isPartial ? "No keys are visible to you." : "There are no keys here.";
+    const mayHideKeys = isPartial(live) || (read.isKnown && !read.allowed);
+    const none = mayHideKeys ? "No keys are visible to you." : "There are no keys here.";
     const rows = found(names, folder, text);
     return [
-      isPartial
+      mayHideKeys
         ? h(
             "div",
             { key: "rights" },

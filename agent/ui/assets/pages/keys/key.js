@@ -52,18 +52,23 @@ export function key(context, key) {
 
   /** @param {import("./draft.js").Content} content */
   const put = async (content) => {
-    isComparing = !(await store(context, key, draft, content));
-    if (!isComparing) {
-      context.say("Saved.");
+    const isSaved = await store(context, key, draft, content);
+    isComparing = draft.isOutdated();
+    if (isSaved) {
+      context.say(draft.unchecked ? "Saved. The syntax was not checked." : "Saved.");
     }
   };
 
   const save = () => saving.run(draft, put);
 
-  const replace = () =>
-    saving.run(draft, (content) => {
-      draft.replaceStored();
-      return put(content);
+  /** @param {Entry | undefined} seen The version that the page showed at the click. */
+  const replace = (seen) =>
+    saving.run(draft, async (content) => {
+      draft.replaceStored(seen);
+      await put(content);
+      if (draft.isOutdated()) {
+        context.say("Not saved: someone else has changed this key again. Review the differences.", true);
+      }
     });
 
   const discard = () => {
@@ -85,6 +90,7 @@ export function key(context, key) {
 
   const form = () => {
     const isOutdated = draft.isOutdated();
+    const { stored } = draft;
     return h(
       "form",
       {
@@ -101,7 +107,7 @@ export function key(context, key) {
         isOutdated && isComparing ? theirs(draft) : null,
       ),
       saving.view(),
-      isOutdated ? outdated(draft, { isComparing, compare, replace, discard }) : null,
+      isOutdated ? outdated(draft, { isComparing, compare, replace: () => replace(stored), discard }) : null,
       write.allowed && !isOutdated ? h("div", { class: "actions" }, buttons()) : null,
     );
   };
@@ -180,11 +186,12 @@ function about({ created, modified, session }, holder) {
  * @param {string} key
  * @param {Draft} draft
  * @param {import("./draft.js").Content} content
- * @returns {Promise<boolean>} False if somebody has.
+ * @returns {Promise<boolean>} False if somebody has, or if the draft was reset.
  */
 async function store(context, key, draft, content) {
+  const { signal } = draft.editing;
   for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
-    if (draft.isOutdated()) {
+    if (signal.aborted || draft.isOutdated()) {
       return false;
     }
     if (await writeKey(context, key, content, draft.base?.modified ?? 0)) {

@@ -1,6 +1,7 @@
 /** Exports a folder to a file, and imports such a file after a preview. */
 
 import { checkbox } from "../../components/form.js";
+import { isPartial } from "../../components/hidden.js";
 import { chooseFile, saveFile } from "../../lib/files.js";
 import { number, plural, size } from "../../lib/format.js";
 import { ApiError, get, path } from "../../lib/http.js";
@@ -27,8 +28,15 @@ export async function exportFolder(context, folder) {
   try {
     const { rows, isFiltered } = await readFolder(context, folder);
     saveFile(`${folder.replaceAll("/", "-").slice(0, -1) || "kv"}.json`, writeArchive(rows));
-    const rest = isFiltered ? " Keys for which your token lacks key:read are missing." : "";
-    context.say(`Exported ${plural(rows.length, "key")}.${rest}`, isFiltered);
+    const exported = `Exported ${plural(rows.length, "key")}.`;
+    if (isPartial({ isFiltered })) {
+      const missing = isFiltered
+        ? "Keys for which your token lacks key:read are missing."
+        : "You are not logged in, so keys may be missing. Exporting them requires key:read.";
+      context.say(`${exported} ${missing}`, true);
+    } else {
+      context.say(exported);
+    }
   } catch (error) {
     context.say(`Export failed: ${messageOf(error)}`, true);
   }
@@ -70,10 +78,15 @@ export function importFolder(context, question, folder) {
             : null,
           done.size > 0 ? h("p", { role: "status" }, `Imported ${number(done.size)} so far.`) : null,
         ],
-      run: async () => {
+      run: async (closed) => {
         const all = writes();
         for (const write of all.filter(({ key }) => !done.has(key))) {
-          await store(context, write, `Import stopped after ${number(done.size)} of ${plural(all.length, "key")}`);
+          const progress = `${number(done.size)} of ${plural(all.length, "key")}`;
+          if (closed.aborted || context.signal.aborted) {
+            context.say(`Stopped after ${progress}. The imported keys are kept.`, true);
+            return;
+          }
+          await store(context, write, `Import stopped after ${progress}`);
           done.add(write.key);
           context.update();
         }
