@@ -167,6 +167,48 @@ test("a denied connection names the wildcard intention, and can be allowed from 
   assert.equal((await api("GET", "/v1/config/service-intentions/vault")).Sources[0].Description, "kept");
 });
 
+test("a connection is not allowed over L7 permissions or another program's intentions", async (context) => {
+  await register({ ID: "kiosk-1", Service: "kiosk" });
+  await register({ ID: "ledger-1", Service: "ledger" });
+  await register({ ID: "safe-1", Service: "safe" });
+  await registerProxy("kiosk-proxy", "kiosk", ["ledger", "safe"]);
+  await api("PUT", "/v1/config", { Kind: "service-defaults", Name: "ledger", Protocol: "http" });
+  context.after(async () => {
+    await api("DELETE", "/v1/config/service-intentions/ledger");
+    await api("DELETE", "/v1/config/service-intentions/safe");
+    await api("DELETE", "/v1/config/service-defaults/ledger");
+  });
+  const entry = { Kind: "service-intentions", Name: "ledger", Sources: [{ Name: "*", Action: "deny" }] };
+  const Meta = { "external-source": "kubernetes" };
+  await api("PUT", "/v1/config", { ...entry, Name: "safe", Meta });
+  await api("PUT", "/v1/config", entry);
+  const page = await open(context, "dc1/services/kiosk/topology");
+  await page.getByRole("button", { name: "Allow kiosk to connect to ledger" }).press("Enter");
+  assert.equal(await page.getByRole("button", { name: "Allow kiosk to connect to safe" }).count(), 0);
+
+  const Permissions = [{ Action: "allow", HTTP: { PathPrefix: "/public" } }];
+  for (const [change, error] of /** @type {const} */ ([
+    [{ Meta }, "Kubernetes manages the intentions for ledger"],
+    [{ Sources: [{ Name: "*", Permissions }] }, "L7 permissions now apply"],
+    [{ Meta, Sources: [{ Name: "other", Action: "allow" }] }, "Kubernetes manages the intentions for ledger"],
+  ])) {
+    await api("PUT", "/v1/config", { ...entry, ...change });
+    await page.getByRole("button", { name: "Allow connection" }).click();
+    await page.getByText(error).or(page.getByText("may now connect")).waitFor();
+    assert.equal((await api("GET", "/v1/config/service-intentions/ledger")).Sources.length, 1);
+  }
+});
+
+test("the tables can replace the diagram on a wide screen", async (context) => {
+  const page = await open(context, "dc1/services/shop/topology");
+  const width = async () => (await page.locator(".diagram-tables").boundingBox())?.width ?? 0;
+  assert.equal(await width(), 1);
+  await page.getByRole("checkbox", { name: "Show as table" }).check();
+  await page.locator(".diagram").waitFor({ state: "hidden" });
+  assert.ok((await width()) > 500);
+  await assertAccessible(page);
+});
+
 test("topology shows where requests are routed", async (context) => {
   const protocol = { Kind: "service-defaults", Name: "prices", Protocol: "http" };
   const splitter = { Kind: "service-splitter", Name: "prices" };

@@ -1,6 +1,6 @@
 /**
  * Boxes in columns, with arrows from left to right. All rows have the same height, so the arrows are computed and nothing is
- * measured. Screen readers, keyboards and narrow screens get tables with the same content instead.
+ * measured. Screen readers, keyboards and narrow screens get tables instead, which a checkbox shows to everybody.
  */
 
 import { h } from "../lib/render.js";
@@ -22,17 +22,31 @@ import { h } from "../lib/render.js";
 const BOXES_MAX = 12;
 
 /**
+ * @param {import("../lib/page.js").Context} context
+ * @param {string} name What it shows, in one word. The address has `NAME=table` while the tables replace it.
  * @param {Column[]} all
  * @param {Children} tables
  */
-export function diagram(all, tables) {
+export function diagram(context, name, all, tables) {
+  const isTable = context.option(name) === "table";
   const columns = all.map((column) => ({ ...column, boxes: column.boxes.slice(0, BOXES_MAX) }));
   const rows = Math.max(1, ...columns.map(({ boxes }) => boxes.length));
   const isCut = all.some(({ boxes }) => boxes.length > BOXES_MAX);
   return [
     h(
+      "label",
+      { class: "option diagram-toggle" },
+      h("input", {
+        type: "checkbox",
+        "aria-label": `Show as table: ${name}`,
+        checked: isTable,
+        onchange: ({ currentTarget }) => context.setOption(name, currentTarget.checked ? "table" : ""),
+      }),
+      "Show as table",
+    ),
+    h(
       "div",
-      { class: "diagram", "aria-hidden": "true" },
+      { class: isTable ? "diagram replaced" : "diagram", "aria-hidden": "true" },
       columns.map((column, at) => {
         const before = columns[at - 1]?.boxes;
         const count = all[at]?.boxes.length ?? 0;
@@ -40,7 +54,7 @@ export function diagram(all, tables) {
         return [before ? arrows(before, column.boxes, rows) : null, stack({ ...column, title }, before ?? [])];
       }),
     ),
-    h("div", { class: isCut ? "diagram-tables shown" : "diagram-tables" }, tables),
+    h("div", { class: isCut || isTable ? "diagram-tables shown" : "diagram-tables" }, tables),
   ];
 }
 

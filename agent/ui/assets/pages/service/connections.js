@@ -2,7 +2,8 @@
 
 import { button, health } from "../../components/parts.js";
 import { Question } from "../../components/question.js";
-import { find } from "../../lib/http.js";
+import { managedBy } from "../../lib/external-source.js";
+import { find, get } from "../../lib/http.js";
 import { deciding } from "../../lib/intentions.js";
 import { h } from "../../lib/render.js";
 import { EXACT, editable, save } from "../intentions/requests.js";
@@ -22,6 +23,10 @@ import { EXACT, editable, save } from "../intentions/requests.js";
 /** @typedef {import("../../lib/catalog.js").ServiceSummary & {Source: string, Intention: Decision}} Link */
 /** @typedef {{link: Link, source: string, destination: string}} Connection `link` is the other service. */
 
+const MATCH = "/v1/connect/intentions/match";
+/** How often the intentions of a denied upstream are read. "Allow" reads them again before it writes. */
+const UPSTREAM_MS = 30_000;
+
 /** @param {Link} link */
 export function isDenied({ Intention }) {
   return !Intention.Allowed && !Intention.HasPermissions;
@@ -30,6 +35,8 @@ export function isDenied({ Intention }) {
 export class Connections {
   /** By destination. @private @type {Map<string, {allowed: boolean}>} */
   mayWrite = new Map();
+  /** The intentions that apply to each destination. @private @type {Map<string, Matches>} */
+  byDestination = new Map();
 
   /**
    * @param {import("../../lib/page.js").Context} context
@@ -42,9 +49,10 @@ export class Connections {
     this.changed = changed;
     this.question = new Question(context);
     /** @type {Matches} */
-    this.inbound = context.live("/v1/connect/intentions/match", { by: "destination", name });
+    this.inbound = context.live(MATCH, { by: "destination", name });
+    this.byDestination.set(name, this.inbound);
     /** @type {Matches} */
-    this.outbound = context.live("/v1/connect/intentions/match", { by: "source", name });
+    this.outbound = context.live(MATCH, { by: "source", name });
   }
 
   /** @param {Connection} connection */
@@ -82,18 +90,25 @@ export class Connections {
   }
 
   /**
-   * Offered for a denied connection, unless another program would undo the change.
+   * Offered for a denied connection, unless another program manages its intentions.
    * @param {Connection} connection
    * @param {import("../../lib/render.js").Props} [props]
    */
   allowButton(connection, props) {
     const { link, source, destination } = connection;
-    if (!isDenied(link) || (link.Intention.HasExact && link.Intention.ExternalSource)) {
+    if (!isDenied(link) || link.Intention.ExternalSource) {
       return null;
     }
     const right = this.mayWrite.get(destination) ?? this.context.right("intention", "write", destination);
     this.mayWrite.set(destination, right);
-    return right.allowed
+    if (!right.allowed) {
+      return null;
+    }
+    const matches =
+      this.byDestination.get(destination) ??
+      this.context.live(MATCH, { by: "destination", name: destination }, UPSTREAM_MS);
+    this.byDestination.set(destination, matches);
+    return matches.data && !entryManager(Object.values(matches.data).flat(), destination)
       ? button("Allow", {
           class: "button small",
           "aria-label": `Allow ${source} to connect to ${destination}`,
@@ -118,6 +133,8 @@ export class Connections {
       kind: "main",
       text: () => h("p", null, effect),
       run: async () => {
+        const { data } = await get(MATCH, { query: { dc: context.dc, by: "destination", name: destination } });
+        checkAllowable(Object.values(data).flat(), source, destination);
         const stored = await find(EXACT, { query: { dc: context.dc, source, destination } });
         if (stored && !(link.Intention.HasExact && stored.Action)) {
           throw new Error("Not saved: someone else has just changed this intention. Close this dialog and review it.");
@@ -128,5 +145,32 @@ export class Connections {
         this.changed();
       },
     });
+  }
+}
+
+/**
+ * The program that manages the config entry of a destination; empty if none does.
+ * @param {Intention[]} intentions
+ * @param {string} destination
+ */
+function entryManager(intentions, destination) {
+  // An intention without an id has the metadata of its config entry.
+  return managedBy(intentions.find((one) => one.DestinationName === destination && !one.ID)?.Meta);
+}
+
+/**
+ * Fails if allowing a connection would override another program or L7 permissions.
+ * @param {Intention[]} intentions Those that apply to the destination, by precedence.
+ * @param {string} source
+ * @param {string} destination
+ */
+function checkAllowable(intentions, source, destination) {
+  const intention = deciding(intentions, source, destination);
+  const manager = managedBy(intention?.Meta) || entryManager(intentions, destination);
+  if (manager) {
+    throw new Error(`Not saved: ${manager} manages the intentions for ${destination}. Change them there.`);
+  }
+  if (intention?.Permissions?.length) {
+    throw new Error("Not saved: L7 permissions now apply to this connection. Close this dialog and review them.");
   }
 }

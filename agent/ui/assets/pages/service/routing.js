@@ -45,6 +45,8 @@ export function routing(context, name) {
       return section(
         "Routing",
         diagram(
+          context,
+          "routing",
           stages(context, Chain, rows),
           table({
             label: "Routes",

@@ -53,6 +53,8 @@ export function topology(context, name) {
     return [
       hidden(filter, "connected services", "service:read", "node:read"),
       diagram(
+        context,
+        "connections",
         [
           {
             title: "Downstreams",
