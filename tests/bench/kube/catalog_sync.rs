@@ -261,6 +261,14 @@ fn delays(env: &TestEnv) -> Vec<f64> {
         change("False")
     };
     let delays = (0..ROUNDS).map(round).collect();
+    // Kubernetes would delete the pod of a deleted node later, which is a change while the sync should rest.
+    let with_pod = metric("objects");
+    kube.delete(&Resource::SERVICES.one(namespace, "probe"))
+        .expect("deleted");
+    wait_for("the pod is deregistered", || {
+        let registered = metric("objects");
+        (registered < with_pod).then_some(()).ok_or(registered)
+    });
     kube.delete(&format!("/api/v1/nodes/{namespace}"))
         .expect("deleted");
     delays
