@@ -44,13 +44,13 @@ fn skip_space(cursor: &mut Cursor<'_>) -> Result<(), TreeError> {
 
 /// Parses entries until the next character cannot start a key.
 fn entries(cursor: &mut Cursor<'_>, depth: usize) -> Result<Vec<Entry>, TreeError> {
-    let mut found = Vec::new();
+    let (mut found, mut firsts) = (Vec::new(), [None; REPEATED.len()]);
     loop {
         skip_space(cursor)?;
         if !starts_key(cursor) {
             return Ok(found);
         }
-        add(&mut found, entry(cursor, depth)?);
+        add(&mut found, &mut firsts, entry(cursor, depth)?);
         skip_space(cursor)?;
         cursor.eat(',');
     }
@@ -66,14 +66,13 @@ const REPEATED: [&str; 6] = [
     "watches",
 ];
 
-fn add(found: &mut Vec<Entry>, entry: Entry) {
+/// `firsts` has the position in `found` of each block of [`REPEATED`]: a search for it would take quadratic time.
+fn add(found: &mut Vec<Entry>, firsts: &mut [Option<usize>; REPEATED.len()], entry: Entry) {
     let repeated = REPEATED
         .iter()
-        .any(|key| key.eq_ignore_ascii_case(&entry.key));
-    let earlier = found
-        .iter_mut()
-        .find(|other| repeated && other.key.eq_ignore_ascii_case(&entry.key));
-    let Some(earlier) = earlier else {
+        .position(|key| key.eq_ignore_ascii_case(&entry.key));
+    let first = repeated.map(|kind| *firsts[kind].get_or_insert(found.len()));
+    let Some(earlier) = first.and_then(|first| found.get_mut(first)) else {
         found.push(entry);
         return;
     };
