@@ -44,7 +44,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     ("join", Same, ""),
     ("keygen", Same, ""),
     ("kv", Same, ""),
-    ("leave", Same, ""),
+    ("leave", Same, "also has `-node`, as a confirmation"),
     (
         "lock",
         Differs,
