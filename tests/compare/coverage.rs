@@ -63,7 +63,7 @@ fn every_key_that_has_an_effect_is_validated() {
         let is_used = effect.starts_with("used") || effect.starts_with("deprecated");
         is_used.then_some(key)
     });
-    // Consul does not have these, or no longer.
+    // Consul does not have these, or no longer, or only in its Enterprise edition.
     let is_own = |key: &str| {
         matches!(
             key,
@@ -71,7 +71,8 @@ fn every_key_that_has_an_effect_is_validated() {
                 | "join_before_bootstrap"
                 | "recursor"
                 | "performance.request_threads"
-        ) || key.starts_with("quorum_recovery.")
+        ) || key.starts_with("audit.")
+            || key.starts_with("quorum_recovery.")
             || key.starts_with("raft_clone.")
             || key.starts_with("raft_set_aside.")
     };
