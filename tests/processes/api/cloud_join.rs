@@ -12,8 +12,10 @@ const SECRET: &str = "very-secret";
 
 /// All three clouds, each with one instance. They refuse until `is_open` is set.
 fn start_clouds(cluster: &Cluster, is_open: Arc<AtomicBool>) -> SocketAddr {
-    let (address, ip) = (cluster.block.socket(9, 9000), cluster.address("A"));
-    let listener = TcpListener::bind(address).expect("a free port");
+    // It outlives the test, so it must not have a fixed port that the next user of these addresses needs.
+    let listener = TcpListener::bind(cluster.block.socket(9, 0)).expect("a free port");
+    let address = listener.local_addr().expect("an address");
+    let ip = cluster.address("A");
     let body = move |line: &str| {
         match line {
         _ if line.starts_with("POST / ") => format!(

@@ -107,7 +107,8 @@ fn join_both(cluster: &Cluster) {
             "Protocol",
             "DC",
             "Partition",
-            "Segment"
+            "Segment",
+            "Release"
         ]
     );
     for (row, (name, host)) in rows[1..].iter().zip([("A", 1), ("B", 2), ("C", 3)]) {

@@ -129,6 +129,8 @@ fn a_server_without_data_cannot_resolve_tokens_and_does_not_prevent_a_recovery()
     for name in ["B", "C"] {
         cluster[name].kill();
     }
+    // While A still leads, it would begin to replace B.
+    wait_for_problem(&cluster, "A", "quorum-lost", "1 of 3");
     std::fs::remove_dir_all(cluster["B"].data.join("raft")).unwrap();
     cluster["B"].start(&["-server", "-retry-join", &a]);
     wait_for_problem(&cluster, "A", "quorum-lost", "without their Raft data");
