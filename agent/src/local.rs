@@ -336,7 +336,8 @@ impl Local {
         Ok(())
     }
 
-    /// Enables maintenance mode of the node or a service with a reason, or disables it.
+    /// Enables maintenance mode of the node or a service with a reason, or disables it. The check of the node is
+    /// synced with `token`, and that of a service with the token of the service.
     ///
     /// # Errors
     /// When the service does not exist.
@@ -344,6 +345,7 @@ impl Local {
         &self,
         service: Option<&str>,
         reason: Option<&str>,
+        token: &str,
     ) -> Result<(), Error> {
         let (id, service) = match service {
             None => (NODE_MAINTENANCE.to_owned(), ""),
@@ -355,7 +357,8 @@ impl Local {
         let registering = self.inner.registering.lock().await;
         match reason {
             Some(reason) if !self.table().checks.contains_key(&id) => {
-                let definition = maintenance(&id, service, reason);
+                let token = if service.is_empty() { token } else { "" };
+                let definition = maintenance(&id, service, reason, token);
                 let raw = persistence::raw_maintenance(&definition);
                 self.persist(
                     move |persistence, raw: RawDefinition| persistence.save_check(&id, &raw),

@@ -7,7 +7,7 @@ use agent_state::CheckStatus;
 use agent_types::Secret;
 
 /// Creates the critical check that puts the node or a service into maintenance mode.
-pub(super) fn maintenance(id: &str, service: &str, reason: &str) -> CheckDefinition {
+pub(super) fn maintenance(id: &str, service: &str, reason: &str, token: &str) -> CheckDefinition {
     let (what, name) = match service {
         "" => ("node", "Node Maintenance Mode"),
         _ => ("service", "Service Maintenance Mode"),
@@ -32,6 +32,6 @@ pub(super) fn maintenance(id: &str, service: &str, reason: &str) -> CheckDefinit
         success_before_passing: 0,
         failures_before_warning: 0,
         failures_before_critical: 0,
-        token: Secret::default(),
+        token: Secret(token.to_owned()),
     }
 }

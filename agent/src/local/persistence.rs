@@ -217,6 +217,7 @@ pub(super) fn raw_maintenance(definition: &CheckDefinition) -> RawDefinition {
         "maintenance": definition.id,
         "serviceid": definition.service_id,
         "notes": definition.notes,
+        "token": definition.token.0,
     }))
 }
 
@@ -226,7 +227,7 @@ pub(super) fn check(raw: &RawDefinition) -> Result<CheckDefinition, Error> {
     match text("maintenance") {
         "" => Ok(raw.to_check()?),
         id => {
-            let definition = maintenance(id, text("serviceid"), text("notes"));
+            let definition = maintenance(id, text("serviceid"), text("notes"), text("token"));
             debug_assert_eq!(definition.kind, Kind::Maintenance);
             Ok(definition)
         }

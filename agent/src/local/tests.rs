@@ -96,7 +96,7 @@ async fn registrations_from_the_api_survive_a_restart() {
         .await
         .expect("a TTL check");
     local
-        .set_maintenance(None, Some("repairs"))
+        .set_maintenance(None, Some("repairs"), "")
         .await
         .expect("valid");
     let before = ids(&local);
@@ -119,7 +119,7 @@ async fn registrations_from_the_api_survive_a_restart() {
     local.deregister_service("a/b c").await.expect("there");
     local.deregister_check("disk").await.expect("there");
     local.deregister_check(&long).await.expect("there");
-    local.set_maintenance(None, None).await.expect("there");
+    local.set_maintenance(None, None, "").await.expect("there");
     let local = agent.restart(&[]).await;
     assert_eq!(ids(&local), (vec![], vec![]));
 }
@@ -231,7 +231,7 @@ async fn other_checks_of_a_service_stay_unless_replaced() {
         .await
         .expect("valid");
     local
-        .set_maintenance(Some("web"), Some(""))
+        .set_maintenance(Some("web"), Some(""), "")
         .await
         .expect("valid");
     local

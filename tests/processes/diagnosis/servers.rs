@@ -191,3 +191,16 @@ fn another_datacenter_is_diagnosed_through_this_one() {
         is_right.then_some(()).ok_or(format!("{output:?}"))
     });
 }
+
+#[test]
+fn maintenance_of_a_node_reaches_the_catalog_with_the_token_of_the_request() {
+    let mut cluster = Cluster::new();
+    let acl = r#"-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = "root" } }"#;
+    cluster["A"].start(&["-server", "-bootstrap", acl]);
+    cluster["A"].wait_for_leader();
+    put(&cluster, "/v1/agent/maintenance?enable=true&token=root", "");
+    tests::eventually("the node is critical", || {
+        let screen = cluster["A"].cli(&["status", "-token=root"]).stdout;
+        screen.contains("1 of 1 nodes").then_some(()).ok_or(screen)
+    });
+}

@@ -246,7 +246,7 @@ pub(crate) async fn set_maintenance<A: Api>(
     let reason = params.get("reason").unwrap_or_default();
     let local = server.api().local();
     local
-        .set_maintenance(service.as_deref(), on.then_some(reason))
+        .set_maintenance(service.as_deref(), on.then_some(reason), &request.token.0)
         .await?;
     Ok(empty(StatusCode::OK))
 }
