@@ -115,6 +115,7 @@ fn a_server_with_another_history_gets_that_of_the_leader() {
     let a = cluster.address("A");
     cluster["B"].start(&["-server", "-retry-join", &a]);
 
+    wait_for_problem(&cluster, "B", "no-leader", "Resolve the diverged history");
     let remedy = wait_for_problem(&cluster, "B", "diverged-history", "-node=B");
     remedy.run(&cluster, 1).success();
     cluster["B"].wait_for_exit();

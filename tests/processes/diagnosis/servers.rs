@@ -204,3 +204,27 @@ fn maintenance_of_a_node_reaches_the_catalog_with_the_token_of_the_request() {
         screen.contains("1 of 1 nodes").then_some(()).ok_or(screen)
     });
 }
+
+#[test]
+fn a_secondary_of_one_release_does_not_report_an_old_server() {
+    let mut cluster = Cluster::new();
+    let acl = r#"-hcl=primary_datacenter = "dc1" acl { enabled = true enable_token_replication = true tokens { initial_management = "root" replication = "root" } }"#;
+    cluster["A"].start(&["-server", "-bootstrap", acl]);
+    cluster["A"].wait_for_leader();
+    let a = cluster.address("A");
+    cluster["B"].start(&[
+        "-server",
+        "-bootstrap",
+        acl,
+        "-datacenter=dc2",
+        "-retry-join-wan",
+        &a,
+    ]);
+    cluster["B"].wait_until_up();
+    tests::eventually("the token is replicated", || {
+        let reply = cluster["B"].http().get("/v1/acl/token/self?token=root");
+        let reply = reply.map_err(|error| error.to_string())?;
+        (reply.status == 200).then_some(()).ok_or(reply.text())
+    });
+    assert_eq!(cluster["B"].count("without ACL support"), 0);
+}
