@@ -16,6 +16,9 @@ const RAFT: &str = "raft";
 const NODE_ID: &str = "node-id";
 const SERF: &str = "serf";
 
+/// Prefix of the name of Raft data that was moved aside.
+pub(crate) const RAFT_ASIDE: &str = "raft.aside-";
+
 /// File with the namespace and name of the ConsulCluster that the data belongs to.
 pub(crate) const OWNER: &str = "owner";
 
@@ -48,6 +51,14 @@ pub(crate) fn is_used(directory: &Path) -> bool {
 /// Whether this is the directory of a server.
 pub(crate) fn has_raft(directory: &Path) -> bool {
     directory.join(RAFT).exists()
+}
+
+/// Renames `raft/` durably to `raft.aside-SUFFIX`, and returns the new path.
+pub(crate) fn move_raft_aside(directory: &Path, suffix: &str) -> io::Result<PathBuf> {
+    let aside = directory.join(format!("{RAFT_ASIDE}{suffix}"));
+    fs::rename(directory.join(RAFT), &aside)?;
+    fs::File::open(directory)?.sync_all()?;
+    Ok(aside)
 }
 
 /// Id of the cluster that the Raft data belongs to, if it can be read.

@@ -21,14 +21,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     if let Some(wanted) = &flags.node {
         let own = client.self_().await;
-        let node = own
-            .map_err(Failure::because("Error querying the agent"))?
-            .config
-            .node_name;
-        if node != *wanted {
-            let text = format!("This agent is {node}, not {wanted}: run the command on {wanted}");
-            return Err(Failure::Message(text));
-        }
+        let own = own.map_err(Failure::because("Error querying the agent"))?;
+        check_node(&own.config.node_name, wanted)?;
     }
     client
         .leave()
@@ -36,4 +30,13 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         .map_err(Failure::because("Error leaving"))?;
     writeln!(io.out, "Graceful leave complete")?;
     Ok(0)
+}
+
+/// Refuses to stop the agent `node` if the user has named another one.
+pub(super) fn check_node(node: &str, wanted: &str) -> Result<(), Failure> {
+    if node == wanted {
+        return Ok(());
+    }
+    let text = format!("This agent is {node}, not {wanted}: run the command on {wanted}");
+    Err(Failure::Message(text))
 }

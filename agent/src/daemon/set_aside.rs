@@ -4,13 +4,14 @@
 //! Each order takes effect once. An environment variable names a cluster ID, which no folder has after the move. The
 //! setting `raft_set_aside` has a token, which becomes part of the moved folder's name.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
 use crate::config::Config;
+use crate::data_dir::{RAFT_ASIDE, has_raft, move_raft_aside};
 use agent_env::Env;
 
 /// Environment variable with the ID of the cluster whose `raft/` folder is moved aside.
@@ -49,11 +50,7 @@ fn of_cluster(data_dir: &Path, cluster: &str, unix_ms: u64) -> io::Result<Option
     if crate::data_dir::cluster(data_dir) != Some(cluster) {
         return Ok(None);
     }
-    let raft = data_dir.join("raft");
-    let aside = data_dir.join(format!("raft.aside-{unix_ms}"));
-    fs::rename(&raft, &aside)?;
-    File::open(data_dir)?.sync_all()?;
-    Ok(Some(aside))
+    move_raft_aside(data_dir, &unix_ms.to_string()).map(Some)
 }
 
 /// Moves `raft/` aside, whatever it contains, unless a folder was moved for this token before. Returns the new path.
@@ -62,8 +59,7 @@ fn of_cluster(data_dir: &Path, cluster: &str, unix_ms: u64) -> io::Result<Option
 /// # Errors
 /// The folder cannot be read or moved.
 fn for_token(data_dir: &Path, token: &str, unix_ms: u64) -> io::Result<Option<PathBuf>> {
-    let raft = data_dir.join("raft");
-    let moved = format!("raft.aside-{token}-");
+    let moved = format!("{RAFT_ASIDE}{token}-");
     let entries = match fs::read_dir(data_dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -74,13 +70,10 @@ fn for_token(data_dir: &Path, token: &str, unix_ms: u64) -> io::Result<Option<Pa
             return Ok(None);
         }
     }
-    if !raft.exists() {
+    if !has_raft(data_dir) {
         return Ok(None);
     }
-    let aside = data_dir.join(format!("{moved}{unix_ms}"));
-    fs::rename(&raft, &aside)?;
-    File::open(data_dir)?.sync_all()?;
-    Ok(Some(aside))
+    move_raft_aside(data_dir, &format!("{token}-{unix_ms}")).map(Some)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `agent operator raft set-aside`.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::server_directory::{self, ServerDirectory};
 use crate::cli::api::ApiFlags;
+use crate::cli::leave::check_node;
 use crate::cli::status::{self, Diagnosis};
 use crate::cli::{CommandResult, Failure, Io, flags};
 use crate::daemon::lock_data_dir;
@@ -61,10 +62,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         )));
     }
     let _lock = lock(&directory, Instant::now() + wait).await?;
-    let aside = directory.join(format!("raft.aside-{}", Env::real().clock.unix_ms()));
-    let moved = fs::rename(directory.join("raft"), &aside);
-    let moved = moved.and_then(|()| File::open(&directory)?.sync_all());
-    moved.map_err(Failure::because(&format!(
+    let moved = data_dir::move_raft_aside(&directory, &Env::real().clock.unix_ms().to_string());
+    let aside = moved.map_err(Failure::because(&format!(
         "Error moving the Raft data in {shown}"
     )))?;
     writeln!(
@@ -79,10 +78,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
 async fn stop(client: &Client, wanted: &str, flags: &Flags) -> Result<PathBuf, Failure> {
     let found = server_directory::find(client, flags.data_dir.as_deref()).await?;
     let ServerDirectory { node, path } = found;
-    if node != wanted {
-        let text = format!("This agent is {node}, not {wanted}: run the command on {wanted}");
-        return Err(Failure::Message(text));
-    }
+    check_node(&node, wanted)?;
     if !flags::on(flags.force)
         && let Some(danger) = danger(&status::fetch(client, None).await?.0)
     {
