@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
+use futures::TryFutureExt as _;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -14,9 +14,9 @@ use hyper::header::{
 };
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio_rustls::rustls::ClientConfig;
-use tokio_util::io::{InspectWriter, StreamReader};
+use tokio_util::io::{InspectWriter, ReaderStream, StreamReader};
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
@@ -160,8 +160,7 @@ impl Fetch<'_> {
             .allow_obsolete_multiline_headers_in_responses(true)
             .allow_spaces_after_header_name_in_responses(true)
             .ignore_invalid_headers_in_responses(true);
-        let sent =
-            outgoing::send_with(&settings, writing_first(stream), request.map(Full::new)).await;
+        let sent = outgoing::send_with(&settings, lenient(stream), request.map(Full::new)).await;
         Ok(sent.map_err(io::Error::other)?.0)
     }
 
@@ -176,16 +175,23 @@ impl Fetch<'_> {
     }
 }
 
-/// A stream that delays reads until something was written. Scripts behind `nc` or xinetd answer before they read the
-/// request, which hyper takes for an error.
-fn writing_first(stream: BoxStream) -> BoxStream {
+/// A stream that hides two things from hyper, which takes them for errors: a response that comes before the request is
+/// written, as from scripts behind `nc` or xinetd, and several spaces before the status code.
+fn lenient(stream: BoxStream) -> BoxStream {
     let (reader, writer) = tokio::io::split(stream);
     let written = CancellationToken::new();
-    let nothing = written
-        .clone()
-        .cancelled_owned()
-        .map(|()| io::Result::Ok(Bytes::new()));
-    let reader = StreamReader::new(Box::pin(nothing.into_stream())).chain(reader);
+    let is_written = written.clone().cancelled_owned();
+    let chunks = async move {
+        is_written.await;
+        let (mut reader, mut start) = (BufReader::new(reader), Vec::new());
+        let mut version = (&mut reader).take("HTTP/1.1 ".len() as u64);
+        version.read_until(b' ', &mut start).await?;
+        while reader.fill_buf().await?.first() == Some(&b' ') {
+            reader.consume(1);
+        }
+        io::Result::Ok(ReaderStream::new(io::Cursor::new(start).chain(reader)))
+    };
+    let reader = StreamReader::new(Box::pin(chunks.try_flatten_stream()));
     let writer = InspectWriter::new(writer, move |_| written.cancel());
     Box::new(tokio::io::join(reader, writer))
 }

@@ -68,6 +68,13 @@ async fn http_check_follows_the_status_code() {
 }
 
 #[tokio::test]
+async fn http_check_accepts_several_spaces_before_the_status_code() {
+    let address = serve(&["HTTP/1.1   200 OK\r\nConnection: close\r\n\r\n"]).await;
+    let (status, output) = run(json!({"HTTP": format!("http://{address}")})).await;
+    assert_eq!(status, Passing, "{output}");
+}
+
+#[tokio::test]
 async fn http_check_sends_the_configured_request_and_follows_redirects() {
     let address = serve(&["HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{}"]).await;
     let check = json!({"HTTP": format!("http://{address}"), "Method": "PUT", "Body": "hello", "Header": {"X-A": ["1", "2"], "Host": ["me"]}});
