@@ -36,6 +36,9 @@ const MAX_WAITING: usize = 65_536;
 /// [`Caller`] sends, so that a request that waits for long does not delay others.
 const MAX_CONCURRENT: usize = MAX_WAITING + QUEUE;
 
+/// Time in which the other side must take a response, which holds memory that others wait for.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// Bytes of a request before its body.
 const REQUEST_HEAD: usize = 13;
 
@@ -210,16 +213,25 @@ async fn write_loop(write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receiver<Ou
                 },
                 // Older versions ignore it, as a request after its deadline.
                 Kind::Cancel => write_frame(&mut write, &[&number, &[0; 5]]).await,
-                Kind::Response => write_frame(&mut write, &[&number, &item.body]).await,
+                Kind::Response => in_time(write_frame(&mut write, &[&number, &item.body])).await,
             };
             if written.is_err() {
                 return;
             }
             next = outgoing.try_recv().ok();
         }
-        if write.flush().await.is_err() {
+        if in_time(write.flush()).await.is_err() {
             return;
         }
+    }
+}
+
+/// Fails a write after [`WRITE_TIME_MAX`]. Most are done at once, and need no timer.
+async fn in_time(writing: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+    tokio::select! {
+        biased;
+        written = writing => written,
+        () = async { sleep(WRITE_TIME_MAX).await } => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 
@@ -317,6 +329,7 @@ pub async fn serve<H: Handler>(
         biased;
         served = serve_requests(read, version, &handler, &queue, &mut tasks) => served?,
         () = replaced => {}
+        () = queue.closed() => {}
     }
     drop(queue);
     // Nobody reads further responses: the caller has closed the connection, or has had the time to.
@@ -462,6 +475,17 @@ mod tests {
         assert_eq!(answer, "in time");
         drop(near);
         serving.await.unwrap().unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn caller_that_does_not_read_its_responses_loses_the_connection() {
+        let (mut near, far) = tokio::io::duplex(1024);
+        let serving = tokio::spawn(serve(connection(far), Arc::new(Echo), pending()));
+        write_frame(&mut near, &[&request(1, 60_000, &[0; 4096])])
+            .await
+            .unwrap();
+        let ended = tokio::time::timeout(2 * WRITE_TIME_MAX, serving).await;
+        assert!(matches!(ended, Ok(Ok(Ok(())))));
     }
 
     #[tokio::test]
