@@ -405,10 +405,13 @@ impl Consensus {
     }
 
     /// Whether this server knows a leader that has a quorum. Raft itself goes on naming the last leader when the quorum
-    /// is lost, because nobody can replace it.
+    /// is lost, because nobody can replace it, and the followers that remain still hear from it.
     pub fn has_active_leader(&self) -> bool {
         let silence = self.last_contact();
-        self.leader().is_some() && silence.is_some_and(|silence| silence <= SILENCE_MAX)
+        silence.is_some_and(|silence| silence <= SILENCE_MAX)
+            && self
+                .leader()
+                .is_some_and(|leader| !self.greeter.has_lost_quorum(leader))
     }
 
     /// Watches the status for changes from now on.
