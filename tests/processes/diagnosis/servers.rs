@@ -198,6 +198,10 @@ fn maintenance_of_a_node_reaches_the_catalog_with_the_token_of_the_request() {
     let acl = r#"-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = "root" } }"#;
     cluster["A"].start(&["-server", "-bootstrap", acl]);
     cluster["A"].wait_for_leader();
+    tests::eventually("the token exists", || {
+        let reply = cluster["A"].get("/v1/acl/token/self?token=root");
+        (reply.status == 200).then_some(()).ok_or(reply.text())
+    });
     put(&cluster, "/v1/agent/maintenance?enable=true&token=root", "");
     tests::eventually("the node is critical", || {
         let screen = cluster["A"].cli(&["status", "-token=root"]).stdout;

@@ -17,7 +17,7 @@ pub(super) fn problems(
     let last_index = servers.iter().map(|server| server.last_index).max();
     let unhealthy = servers.iter().filter(|server| !server.healthy);
     let mut found: Vec<Problem> = unhealthy
-        .filter_map(|server| unhealthy_server(server, last_index.unwrap_or_default()))
+        .filter_map(|server| unhealthy_server(observed, server, last_index.unwrap_or_default()))
         .collect();
     if servers.len() > 1 {
         let cluster = Cluster { observed, servers };
@@ -33,13 +33,23 @@ fn warning(kind: Kind, what: String, steps: Vec<Step>) -> Problem {
     Problem::new(kind, Severity::Warning, what, steps)
 }
 
-fn unhealthy_server(server: &ServerHealth, last_index: u64) -> Option<Problem> {
+fn unhealthy_server(
+    observed: &ClusterObservations,
+    server: &ServerHealth,
+    last_index: u64,
+) -> Option<Problem> {
     let ServerHealth { name, address, .. } = server;
     let start = Step::manual(format!(
         "Start the agent on {name} ({}) again, or repair the network to it.",
         address.ip()
     ));
-    Some(match server.member_status.as_str() {
+    // The leader may notice a failure first, and `force-leave` has no effect before this agent has noticed it too.
+    let is_alive_here = member(observed, server.id).is_some_and(|one| one.status == Status::Alive);
+    let status = match server.member_status.as_str() {
+        "failed" if is_alive_here => "alive",
+        status => status,
+    };
+    Some(match status {
         "leaving" => return None,
         "alive" => {
             let contact = match last_contact(server) {

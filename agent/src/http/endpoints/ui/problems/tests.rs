@@ -142,7 +142,7 @@ type Row = (fn(&mut Cluster), Severity, &'static str, &'static str);
 fn each_problem_has_a_remedy() {
     use Severity::{Critical, Warning};
     #[rustfmt::skip]
-    let rows: [Row; 19] = [
+    let rows: [Row; 20] = [
         (|c| c.without_leader(), Critical, "an election is under way, with 3 of 3 voters alive.", "Wait a few seconds"),
         (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Left); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`agent join 127.0.0.3:8301`"),
         (|c| { c.without_leader(); c.servers.clear(); c.observed.members.clear(); }, Critical, "this agent knows no server", "`agent join`"),
@@ -151,6 +151,7 @@ fn each_problem_has_a_remedy() {
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::ForeignCluster)), Warning, "It was found.", "Do this."),
         (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle { what: "s4 is blocked.".to_owned(), remedy: "Open it.", kind: ObstacleKind::Local }); }, Critical, "on s1. s4 is blocked.", "Open it."),
         (|c| c.lose(2, Status::Failed), Warning, "Server s2 has failed", "`agent force-leave s2`"),
+        (|c| { c.lose(2, Status::Failed); c.member(2).status = Status::Alive; }, Warning, "Server s2 is not healthy", "`agent status`"),
         (|c| c.lose(2, Status::Left), Warning, "Server s2 is in the Raft configuration, but not in the gossip pool.", "remove-peer -id=00000000-0000-0000-0000-000000000002`"),
         (|c| { c.servers[2].healthy = false; c.servers[2].last_index = 500; }, Warning, "Server s3 is not healthy: it last answered the leader 2ms ago, and is 400 log entries behind.", "`agent status`"),
         (|c| { c.member(1).tags.insert("bootstrap", "1"); c.lose(2, Status::Failed); }, Warning, "runs with `-bootstrap`", "Repair the unhealthy servers first: s2."),
