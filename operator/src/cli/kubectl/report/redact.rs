@@ -81,7 +81,7 @@ impl Redactor {
     pub(super) fn new(known: impl IntoIterator<Item = String>) -> Self {
         let mut all = BTreeSet::new();
         for value in known {
-            // Base64 in a URL.
+            // Base64 in a URL. Only what all encoders escape: `percent::COMPONENT` would miss `a!b%2B`.
             let escaped = value.replace('+', "%2B").replace('/', "%2F");
             all.insert(escaped.replace('=', "%3D"));
             all.insert(value);

@@ -4,8 +4,10 @@
 //! certificate authority. Each connection looks for a server again, so the address stays the same when
 //! a pod goes away.
 
+use std::error::Error as _;
 use std::time::Duration;
 
+use agent_client::outgoing;
 use agent_client::tls::{ClientTls, handshake};
 use agent_env::BoxStream;
 use anyhow::{Context as _, anyhow};
@@ -13,7 +15,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt as _;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
@@ -32,7 +34,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// Pause after the system refuses a connection, for example because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Most that is read of a request that no server gets, and of the first line of an answer.
+/// Most that is read of a request that no server gets.
 const HEAD_BYTES_MAX: usize = 8192;
 
 /// The servers of a cluster.
@@ -88,22 +90,16 @@ impl<'a> Servers<'a> {
     /// # Errors
     /// No server answers.
     pub(super) async fn have_page(&self, path: &str) -> anyhow::Result<bool> {
-        let mut stream = self.connect().await?;
-        let request =
-            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-        let answer = async {
-            stream.write_all(request.as_bytes()).await?;
-            stream.flush().await?;
-            let mut line = String::new();
-            let head = stream.take(HEAD_BYTES_MAX as u64);
-            BufReader::new(head).read_line(&mut line).await?;
-            Ok::<_, std::io::Error>(line)
-        };
-        let line = timeout(ANSWER_TIME_MAX, answer).await;
-        let line = line.context("timed out waiting for the server")??;
-        let status = line.split(' ').nth(1);
-        let status = status.context("the server closed the connection; try again in a moment")?;
-        Ok(status == "200")
+        let request = http::Request::get(path).header("Host", "localhost");
+        let answer = outgoing::send(self.connect().await?, request.body(Default::default())?);
+        let answer = timeout(ANSWER_TIME_MAX, answer).await;
+        match answer.context("timed out waiting for the server")? {
+            Ok((response, _)) => Ok(response.status() == http::StatusCode::OK),
+            Err(error) => Err(match error.source() {
+                Some(cause) if cause.is::<std::io::Error>() => anyhow!("{cause}"),
+                _ => anyhow!("the server closed the connection; try again in a moment"),
+            }),
+        }
     }
 }
 
@@ -159,6 +155,7 @@ mod tests {
 
     use anyhow::bail;
     use serde_json::{Value, json};
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
 
     use super::*;
 
