@@ -88,9 +88,16 @@ impl<'a> ClusterState<'a> {
 
     /// Whether too few voters have their data to elect a leader.
     fn has_lost_quorum(&self) -> bool {
+        let is_seen_alive = |slot: &Slot| {
+            let servers = self.observed.servers.values();
+            let mut answers = servers.filter_map(|agent| agent.answers.as_ref());
+            answers.any(|one| one.sees_alive(&slot.name))
+        };
+        // A machine may have lost only the platform, so gossip has to agree that its server is gone.
         let unknown = |slot: &Slot| {
             let agent = self.server(slot);
-            agent.running().is_some() && agent.answers.is_none()
+            let is_gone = agent.lost().is_some() && !is_seen_alive(slot);
+            agent.running().is_some() && agent.answers.is_none() && !is_gone
         };
         let voters = self.voters();
         voters > 0 && !self.slots().iter().any(unknown) && self.voters_alive() < voters / 2 + 1

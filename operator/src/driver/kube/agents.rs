@@ -399,6 +399,43 @@ mod tests {
     use super::super::client;
     use super::*;
 
+    #[test]
+    fn a_silence_keeps_its_error_and_has_a_remedy_if_credentials_are_wrong() {
+        let other_secret = Some("restore that Secret");
+        for (reason, remedy) in [
+            ("invalid peer certificate: UnknownIssuer", other_secret),
+            (
+                "x509: certificate signed by unknown authority",
+                other_secret,
+            ),
+            (
+                "received fatal alert: CertificateRequired",
+                Some("remove verify_incoming"),
+            ),
+            (
+                "remote error: tls: certificate required",
+                Some("remove verify_incoming"),
+            ),
+            (
+                "invalid peer certificate: certificate expired",
+                Some("shows new certificates"),
+            ),
+            ("403 (ACL not found)", other_secret),
+            ("403 (Permission denied)", None),
+            ("Connection refused (os error 111)", None),
+            ("no response within 3 s", None),
+        ] {
+            let text = silence(reason);
+            let added = text.strip_prefix(reason).expect(&text);
+            assert!(
+                remedy.map_or(added.is_empty(), |part| added.contains(part)),
+                "{text}"
+            );
+        }
+        assert_eq!(silence("two\n  lines"), "two lines");
+        assert_eq!(silence(&"é".repeat(400)), "é".repeat(300));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn calls_through_the_api_server_have_the_time_limits_of_the_agents() {
         let service = tower::service_fn(|_: Request<Body>| {
