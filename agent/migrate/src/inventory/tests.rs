@@ -125,6 +125,13 @@ fn entries_are_divided_into_intentions_and_others() {
 }
 
 #[test]
+fn mesh_entry_is_deleted_by_the_name_that_consul_does_not_show() {
+    let (name, object) = only(Kind::ConfigEntries, json!({"Kind": "mesh"}));
+    // The ID is the path of a deletion.
+    assert_eq!([name, object.id], ["mesh/mesh", "mesh/mesh"]);
+}
+
+#[test]
 fn protocols_are_written_before_what_routes_by_them() {
     let kinds = [
         "service-router",

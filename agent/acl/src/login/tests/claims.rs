@@ -58,6 +58,11 @@ fn issuer_and_audience_must_be_the_bound_ones() {
         let said = refused(more.clone(), claims(iss, aud));
         assert!(said.contains(why), "{said}");
     }
+    // A single audience needs no list.
+    let single = json!({ "BoundAudiences": "consul" });
+    assert!(becomes(&single, &claims(json!("x"), json!("consul"))).is_ok());
+    let said = refused(single, claims(json!("x"), json!("vault")));
+    assert!(said.contains("audience is [\"vault\"]"), "{said}");
     let said = refused(json!({}), claims(json!("x"), json!("y")));
     assert!(said.contains("has no BoundAudiences"), "{said}");
     assert!(becomes(&json!({}), &claims(json!("x"), Value::Null)).is_ok());
