@@ -6,7 +6,9 @@
 //!   from a container: a token file that ends in a newline, and credentials without an expiry. It reads that source's
 //!   settings from the process's environment alone, so no wrapper can correct the first. It has no IMDSv1.
 //! - reqsign 4.0 sends the container's token to any URL, quotes refusals that may repeat it, requires an expiry, and prefers
-//!   the token in the variable to the rotated one in the file. With all that corrected, it would only save the parsing.
+//!   the token in the variable to the rotated one in the file. Its other sources need an adapter as long as the code that
+//!   they replace, and 17 more crates. They read the region by IMDSv2 alone, do not fall back to IMDSv1 when the hop limit
+//!   drops the token, take a comment in a profile as part of the key, and treat an unreadable profile file as empty.
 //! - object_store 0.14 does not check the container's URL either, requires an expiry, reads no profiles, and brings reqwest
 //!   and aws-lc.
 //! - aws-creds 0.40 blocks in an HTTP client of its own, and has a fixed address for the instance metadata.
