@@ -63,6 +63,12 @@ test("errors of the Kubernetes settings stand at their fields", async (context) 
   await page.getByRole("button", { name: "Create auth method" }).click();
   await page.locator("#method-ServiceAccountJWT-error").waitFor();
   await assertAccessible(page);
+
+  const taken = `taken-${randomUUID()}`;
+  await api("PUT", "/v1/acl/auth-method", { Name: taken, Type: "jwt", Config: settings() }, asManager);
+  await page.getByLabel("Name", { exact: true }).fill(taken);
+  await page.getByRole("button", { name: "Create auth method" }).click();
+  await page.locator("#method-name-error").getByText("already exists").waitFor();
 });
 
 test("binding rules are added, changed and deleted", async (context) => {

@@ -53,7 +53,7 @@ test("whoever deletes a policy reads first who uses it", async (context) => {
   await page.getByRole("dialog").waitFor({ state: "detached" });
   await page.getByRole("button", { name: "Delete" }).click();
   await page.getByRole("button", { name: "Delete policy" }).click();
-  await page.getByRole("heading", { level: 1, name: "Policies" }).waitFor();
+  await page.getByRole("heading", { level: 1, name: "Policies", exact: true }).waitFor();
   const left = await api("GET", "/v1/acl/policies", undefined, asManager);
   assert.ok(!left.some((/** @type {{Name: string}} */ one) => one.Name === Name));
 });

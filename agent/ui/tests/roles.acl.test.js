@@ -36,7 +36,7 @@ test("a role is created, changed and deleted", async (context) => {
   await page.getByRole("button", { name: "Delete" }).click();
   await page.getByText("It is used by 1 token, which").waitFor();
   await page.getByRole("button", { name: "Delete role" }).click();
-  await page.getByRole("heading", { level: 1, name: "Roles" }).waitFor();
+  await page.getByRole("heading", { level: 1, name: "Roles", exact: true }).waitFor();
   const left = await api("GET", "/v1/acl/roles", undefined, asManager);
   assert.ok(!left.some((/** @type {{Name: string}} */ one) => one.Name === name));
 });

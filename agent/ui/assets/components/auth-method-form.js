@@ -1,5 +1,6 @@
 /** Creates and changes auth methods: with fields for Kubernetes, and with JSON for the many settings of the others. */
 
+import { request } from "../lib/http.js";
 import { callbackPath } from "../lib/routes.js";
 import { DraftForm } from "./draft-form.js";
 import { checkbox, choice, FieldError } from "./form.js";
@@ -68,7 +69,15 @@ export function createMethodForm(context, methods) {
       common(base, state),
     ],
     place: (message) => place(base.Type, message),
-    save: async (data) => methods.create({ Name: data.get("name"), Type: base.Type, ...bodyOf(data, base) }),
+    save: async (data) => {
+      const body = { Name: data.get("name"), Type: base.Type, ...bodyOf(data, base) };
+      // The API would replace a method of that name.
+      const { data: all } = await request("GET", "/v1/acl/auth-methods", { query: { dc: context.dc } });
+      if (all.some((/** @type {AuthMethod} */ one) => one.Name.toLowerCase() === String(body.Name).toLowerCase())) {
+        throw new FieldError("method-name", "An auth method with this name already exists. Edit it instead.");
+      }
+      return methods.create(body);
+    },
   });
   return form;
 }
@@ -208,7 +217,7 @@ function parse(text) {
  * @param {string} message
  */
 function place(type, message) {
-  if (/invalid Name|already exists/.test(message)) {
+  if (message.includes("invalid Name")) {
     return "method-name";
   }
   if (/MaxTokenTTL|duration/.test(message) && !message.includes("Config.")) {
