@@ -913,7 +913,8 @@ spec:
                   hostPorts:
                     description: |-
                       Serve the HTTP API of the agents of `clientDaemonSet` on the address of their Kubernetes node:
-                      port 8501, and 8500 if HTTP is on. Default: false. Needs the Pod Security level `privileged`.
+                      port 8501, and 8500 if HTTP is on; with `mesh`, also gRPC on 8502. Default: false. Needs the Pod
+                      Security level `privileged`.
                     type: boolean
                   resources:
                     description: CPU and memory requests and limits of each client agent.
@@ -1536,11 +1537,23 @@ spec:
                         type: object
                     type: object
                 type: object
+              mesh:
+                description: |-
+                  Control plane of the service mesh: all agents serve Envoy and consul-dataplane by gRPC on port
+                  8502, which accepts only TLS if the cluster has TLS. Default: none. It needs an agent image of
+                  release 0.3.0 or later. A change restarts the agents one at a time.
+                nullable: true
+                properties:
+                  enabled:
+                    default: true
+                    description: 'Serve gRPC on port 8502 of all agents. Default: true.'
+                    type: boolean
+                type: object
               networkPolicy:
                 description: |-
                   Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and
-                  gossip ports. Default: false. The HTTP and HTTPS ports and the clients' DNS port stay open
-                  to all sources, as does the servers' DNS port if `dns` is set.
+                  gossip ports. Default: false. The HTTP, HTTPS and gRPC ports and the clients' DNS port stay
+                  open to all sources, as does the servers' DNS port if `dns` is set.
                 type: boolean
               nodePrefix:
                 description: |-
@@ -2270,6 +2283,10 @@ spec:
               rule: '!has(oldSelf.externalAccess) || !oldSelf.externalAccess.agents || !has(self.networkPolicy) || !self.networkPolicy'
             - message: 'externalAccess sets the advertised addresses: remove advertise_addr and advertise_addr_wan from config and extraArgs'
               rule: '!has(self.externalAccess) || ((!has(self.config) || !has(self.config.advertise_addr_wan)) && (!has(self.extraArgs) || self.extraArgs.all(a, !a.contains(''advertise_addr''))))'
+            - message: 'mesh sets the gRPC ports, so extraArgs must not mention grpc: remove the ports, and move other gRPC settings to config'
+              rule: '!has(self.mesh) || !self.mesh.enabled || !has(self.extraArgs) || self.extraArgs.all(a, !a.lowerAscii().contains(''grpc''))'
+            - message: 'mesh uses port 8502: choose another externalAccess.clientGossipPort, such as 8303'
+              rule: '!has(self.mesh) || !self.mesh.enabled || !has(self.externalAccess) || !has(self.externalAccess.clientGossipPort) || self.externalAccess.clientGossipPort != 8502'
             - message: 'federation needs externalAccess, so that the servers of other datacenters reach these: set it, with agents: false if no external agents join'
               rule: '!has(self.federation) || has(self.externalAccess)'
             - message: 'federation needs gossip encryption, TLS and ACLs: enable gossip, tls and acl'

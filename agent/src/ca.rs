@@ -12,11 +12,12 @@ mod limit;
 pub mod secondary;
 pub mod settings;
 mod sign;
-pub mod spiffe;
+pub use agent_types::spiffe;
 
 pub use adopt::adopt;
 pub use cert::validate_user_provided;
 pub use change::{Update, change, change_secondary, current, expire_roots, initialize, sign_with};
+pub(crate) use leaf_cache::Slot;
 pub use leaf_cache::{Leaf, LeafCache, SharedLeaf, needs_renewal, renewal_time};
 pub use limit::CsrLimit;
 pub use settings::Settings;

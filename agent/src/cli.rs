@@ -74,7 +74,7 @@ enum Command {
     Completion,
     /// Manages config entries
     Config,
-    /// Manages the certificate authority (CA) of the service mesh
+    /// Runs Envoy proxies, and manages the service mesh and its CA
     Connect,
     /// Collects diagnostics into an archive
     Debug,

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use crate::metrics;
 use crate::service_definition::RawDefinition;
+use agent_acl::DefaultPolicy;
 use agent_state::ConfigEntry;
 
 mod acl;
@@ -28,6 +29,7 @@ mod encrypt;
 mod entries;
 pub mod files;
 mod gossip;
+mod grpc;
 mod http;
 pub(crate) mod keys;
 pub(crate) mod layer;
@@ -58,6 +60,7 @@ pub use dns::{Dns, Soa};
 pub use encrypt::GossipEncryption;
 pub use files::{Format, SourceFile};
 pub use gossip::GossipTimes;
+pub use grpc::Grpc;
 pub use log::LogRotation;
 pub use machine::Machine;
 pub use rates::{CallLimit, Rates, RequestLimits, RequestMode};
@@ -114,6 +117,8 @@ pub struct Config {
     /// Listen addresses of the HTTPS API. Keys `client_addr`, `addresses.https`, `ports.https`. Default none, because
     /// the port is -1. Needs a certificate in `tls`.
     pub https: Vec<HttpAddress>,
+    /// Settings of the gRPC server.
+    pub grpc: Grpc,
     /// TLS settings. Apply live.
     pub tls: Tls,
     /// Automatic certificates for client agents.
@@ -122,6 +127,9 @@ pub struct Config {
     pub dns: Dns,
     /// Port numbers.
     pub ports: Ports,
+    /// First and last port on which proxies expose health checks. Keys `ports.expose_min_port` and
+    /// `ports.expose_max_port`. 1 to 65535 each; 0 or less (`None`) disables the assignment. Default 21500 to 21755.
+    pub expose_ports: Option<(u16, u16)>,
     /// Addresses to join at start, retried until one succeeds. `HOST`, `HOST:PORT`, IPv6 in brackets, or
     /// the arguments of a provider, which may have secrets. Default none.
     pub retry_join: Vec<String>,
@@ -183,6 +191,9 @@ pub struct Config {
     pub encryption: GossipEncryption,
     /// The CA of the service mesh. Block `connect`.
     pub connect: Connect,
+    /// Whether services may connect where no intention matches; see [`Config::intentions_allow_by_default`]. Default
+    /// none.
+    pub default_intention_policy: Option<DefaultPolicy>,
     /// Timing of gossip. Block `gossip_lan`.
     pub gossip_lan: GossipTimes,
     /// Networks of the members of the LAN pool. Default: all.
@@ -275,6 +286,10 @@ pub struct Ports {
     pub http: Option<u16>,
     /// HTTPS API. Flag `-https-port`. Default -1 (`None`): disabled.
     pub https: Option<u16>,
+    /// gRPC without TLS. Flag `-grpc-port`. Default -1 (`None`): disabled. With `-dev` 8502, unless `http` is set.
+    pub grpc: Option<u16>,
+    /// gRPC with TLS. Flag `-grpc-tls-port`. Default -1 (`None`): disabled.
+    pub grpc_tls: Option<u16>,
     /// DNS, UDP and TCP. Flag `-dns-port`. -1 (`None`) disables it. Default 8600.
     pub dns: Option<u16>,
     /// First and last port for sidecars without a configured port. Keys `sidecar_min_port` and `sidecar_max_port`. 1 to
@@ -282,7 +297,7 @@ pub struct Ports {
     pub sidecar: Option<(u16, u16)>,
 }
 
-/// A listen address of the HTTP API.
+/// A listen address of the HTTP API or of gRPC.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HttpAddress {
     /// A TCP address.
@@ -420,6 +435,13 @@ pub struct LogSettings {
 }
 
 impl Config {
+    /// Whether services may connect where no intention matches: `default_intention_policy`, or else
+    /// `acl.default_policy`.
+    pub fn intentions_allow_by_default(&self) -> bool {
+        let policy = self.default_intention_policy;
+        policy.unwrap_or(self.acl.default_policy) == DefaultPolicy::Allow
+    }
+
     /// Listen address of gossip.
     pub fn gossip_bind(&self) -> SocketAddr {
         SocketAddr::new(self.serf_lan_bind, self.ports.serf_lan)

@@ -96,6 +96,8 @@ pub(crate) enum Error {
 pub(crate) enum StartError {
     #[error("{0}")]
     Http(#[from] http::BindError),
+    #[error("cannot listen on {} for gRPC: {}", .0.address, .0.source)]
+    Grpc(http::BindError),
     #[error("{0}")]
     Dns(#[from] dns::BindError),
     #[error("{0}")]
@@ -105,13 +107,20 @@ pub(crate) enum StartError {
 /// Runs an agent until it leaves or is stopped, and returns the exit code. `out` gets the banner, and `variable` reads
 /// the environment.
 pub(crate) fn run(
-    flags: Options,
+    mut flags: Options,
     out: &mut dyn Write,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<u8, Error> {
     agent_env::raise_descriptor_limit();
     let machine = Machine::detect();
-    let loaded = load(&flags, &machine)?;
+    let mut loaded = load(&flags, &machine)?;
+    if let Some(address) = api::taken_default_address(&loaded.config) {
+        flags.settings.layer.ports.grpc = Some(config::layer::Number(-1));
+        loaded = load(&flags, &machine)?;
+        let warning =
+            format!("gRPC is disabled, because {address} is in use: choose a port with -grpc-port");
+        loaded.warnings.push(warning);
+    }
     let config = loaded.config;
     if reaper::is_needed(&flags, &config) {
         return Ok(reaper::run()?);

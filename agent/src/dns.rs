@@ -25,6 +25,7 @@ mod size;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use server::Transport;
 pub use server::{BindError, Bound, Server, Settings, bind};
 
 /// Whose rights a read has.

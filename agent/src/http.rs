@@ -25,6 +25,7 @@ use crate::node::Gauge;
 
 mod api;
 mod blocking;
+mod compact_json;
 mod endpoints;
 mod error;
 mod json;
@@ -52,6 +53,7 @@ pub use server::route::{endpoint_of, endpoints};
 pub use server::{Parts, Server};
 pub(crate) use settings::debug_config;
 pub use settings::{Build, Settings};
+pub(crate) use views::HealthView;
 
 /// A function that returns the current value of every gauge.
 pub type GaugeSource = Box<dyn Fn() -> Vec<Gauge> + Send + Sync>;
@@ -66,7 +68,7 @@ pub trait Process: Send + Sync {
     ///
     /// # Errors
     /// The mistake in the files. Nothing has changed then.
-    fn reload(&self) -> Result<(), String>;
+    fn reload(&self) -> Result<(), Box<dyn std::error::Error>>;
 
     /// Counts the changes of TLS after which clients have to connect again. A connection from before such a change is
     /// closed after its next response.

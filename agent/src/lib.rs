@@ -10,7 +10,9 @@ mod daemon;
 
 // What users call.
 pub mod dns;
+mod grpc;
 pub mod http;
+mod mesh;
 
 // The node behind both, and the requests between nodes.
 pub mod node;
@@ -33,6 +35,7 @@ pub mod watch;
 mod connection_limit;
 mod consul_snapshot;
 mod data_dir;
+mod envoy_admin_log;
 mod formats;
 pub mod log;
 pub mod metrics;

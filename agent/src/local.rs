@@ -63,6 +63,8 @@ pub struct Settings {
     pub scripts_from_files: bool,
     /// First and last port for sidecars without a configured port; `None` disables the assignment.
     pub sidecar_ports: Option<(u16, u16)>,
+    /// First and last port for checks that a proxy exposes; `None` disables that.
+    pub expose_ports: Option<(u16, u16)>,
     /// Whether writes to the catalog need a token.
     pub acl_enabled: bool,
     /// The agent's certificates, for checks that use them.
@@ -178,6 +180,7 @@ impl Local {
             discard_output: settings.discard_output,
             update_interval: settings.update_interval,
             acl_enabled: settings.acl_enabled,
+            expose_ports: settings.expose_ports,
         };
         let persistence = settings.data_dir.as_ref();
         let persistence = persistence.map(|folder| Persistence::new(env.disk.clone(), folder));
@@ -401,6 +404,19 @@ impl Local {
     /// The checks that determine a service's health: its own and the node's.
     pub fn checks_for(&self, service: &str) -> Vec<Arc<Check>> {
         self.table().checks_for(service)
+    }
+
+    /// The checks that a proxy exposes, in the form of `Expose.Paths`.
+    pub fn exposed_checks(&self, proxy_id: &str) -> Vec<serde_json::Value> {
+        self.table().exposed_checks(proxy_id)
+    }
+
+    /// Records `Expose.Checks` of a proxy, merged with central configuration. It holds until the proxy is deregistered.
+    pub fn expose_checks(&self, proxy_id: &str, enabled: bool) {
+        let changed = self.table().expose_checks(proxy_id, enabled);
+        if changed {
+            self.changed();
+        }
     }
 
     /// Subscribes to changes.

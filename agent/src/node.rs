@@ -49,6 +49,7 @@ pub use crate::rpc::{
     Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply,
 };
 pub use alarms::Cause;
+pub(crate) use certificates::LeafWatch;
 pub use found::{Found, Version};
 pub use gauges::Gauge;
 pub use leadership::{Obstacle, ObstacleKind};
@@ -155,6 +156,9 @@ struct Server {
     phase: watch::Receiver<Phase>,
     /// Number of requests of other nodes that are in progress.
     in_flight: Arc<std::sync::atomic::AtomicUsize>,
+    /// Memory for large replies to other nodes.
+    reply_memory: limits::ReplyMemory,
+    threads: agent_env::Threads,
     /// Snapshots that other nodes are fetching.
     held_snapshots: snapshot::HeldSnapshots,
     /// ACL checks; `None` if ACLs are disabled.

@@ -1,4 +1,4 @@
-//! TLS of the servers' RPC and of the HTTPS API.
+//! TLS of the servers' RPC, of the HTTPS API and of gRPC.
 //!
 //! Each handshake uses the active configuration. After a reload, connections that no longer meet it are replaced within a
 //! minute, and the requests on them end first. A new set of files is activated as a whole or not at all. The settings
@@ -58,6 +58,8 @@ pub struct Tls {
     changes: watch::Sender<u64>,
     /// Counts the changes of the HTTPS API after which clients have to connect again.
     https_changes: AtomicU64,
+    /// The same for gRPC.
+    grpc_changes: watch::Sender<()>,
 }
 
 /// Certificates and roots of `auto_encrypt`.
@@ -90,13 +92,15 @@ struct ActiveConfig {
     /// For a client that requests its first certificate: presents none.
     without_certificate: Option<Arc<ClientConfig>>,
     https: Option<Arc<ServerConfig>>,
+    grpc: Option<Arc<ServerConfig>>,
     for_checks: Option<CheckTls>,
     settings: config::Tls,
     digest: String,
     certificate_files: Vec<CertificateFile>,
-    /// The authorities that are trusted on connections between agents, and by the HTTPS API.
+    /// The authorities that are trusted on connections between agents, by the HTTPS API and by gRPC.
     authorities: Vec<TrustAnchor<'static>>,
     https_authorities: Vec<TrustAnchor<'static>>,
+    grpc_authorities: Vec<TrustAnchor<'static>>,
 }
 
 /// What health checks use with `enable_agent_tls_for_checks`.
@@ -146,6 +150,7 @@ impl Tls {
             reported: ReportedErrors::default(),
             changes: watch::Sender::new(0),
             https_changes: AtomicU64::new(0),
+            grpc_changes: watch::Sender::new(()),
         })
     }
 
@@ -190,12 +195,22 @@ impl Tls {
         {
             self.https_changes.fetch_add(1, Ordering::Relaxed);
         }
+        if active.settings.grpc != before.settings.grpc
+            || !includes(&active.grpc_authorities, &before.grpc_authorities)
+        {
+            self.grpc_changes.send_replace(());
+        }
         !active.connects_like(&before)
     }
 
     /// Number of changes so far after which clients of the HTTPS API have to connect again.
     pub fn https_changes(&self) -> u64 {
         self.https_changes.load(Ordering::Relaxed)
+    }
+
+    /// Watches for changes after which gRPC clients have to connect again.
+    pub fn watch_grpc(&self) -> watch::Receiver<()> {
+        self.grpc_changes.subscribe()
     }
 
     /// Watches for other settings or files. The value changes when an authority is no longer trusted.
@@ -372,6 +387,12 @@ impl ActiveConfig {
                 None => None,
             },
             https: https.map(|https| https.config),
+            grpc: match &settings.grpc {
+                Some(tls) => {
+                    setup::grpc(tls, own.as_ref().filter(|_| settings.grpc_uses_auto_cert))?
+                }
+                None => None,
+            },
             for_checks: match settings.name_for_checks.clone() {
                 Some(server_name) => Some(CheckTls {
                     config: setup::for_checks(&settings.rpc, own.as_ref())?,
@@ -383,6 +404,7 @@ impl ActiveConfig {
             settings: settings.clone(),
             authorities: trusted(&settings.rpc),
             https_authorities: trusted(&settings.https),
+            grpc_authorities: settings.grpc.iter().flat_map(trusted).collect(),
         })
     }
 

@@ -6,6 +6,9 @@ metadata:
   name: synced
 spec:
   servers: 3
+  resources:
+    # For up to 10,000 service instances: docs/sizing.md.
+    requests: {cpu: 100m, memory: 256Mi}
   catalogSync:
     toConsul:
       namespaces: ["*"]

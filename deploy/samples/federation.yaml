@@ -7,6 +7,9 @@ metadata:
   name: east
 spec:
   datacenter: east
+  resources:
+    # For up to 10,000 service instances: docs/sizing.md.
+    requests: {cpu: 100m, memory: 256Mi}
   externalAccess: {type: LoadBalancer, agents: false}
   federation:
     primaryDatacenter: east
@@ -17,6 +20,9 @@ metadata:
   name: west
 spec:
   datacenter: west
+  resources:
+    # For up to 10,000 service instances: docs/sizing.md.
+    requests: {cpu: 100m, memory: 256Mi}
   externalAccess: {type: LoadBalancer, agents: false}
   federation:
     primaryDatacenter: east

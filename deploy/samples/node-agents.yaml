@@ -6,8 +6,13 @@ metadata:
   name: node-agents
 spec:
   servers: 3
+  resources:
+    # For up to 10,000 service instances: docs/sizing.md.
+    requests: {cpu: 100m, memory: 256Mi}
   clientDaemonSet: true
   clientPods:
+    resources:
+      requests: {cpu: 50m, memory: 64Mi}
     hostPorts: true
     hostPath: /var/lib/consulcluster
   dns: {}

@@ -15,6 +15,7 @@ mod external_access;
 mod federation;
 mod lenient;
 mod manifest;
+mod mesh;
 mod pods;
 mod service;
 mod snapshot;
@@ -48,6 +49,7 @@ pub use external_access::{ExternalAccess, ExternalAccessType};
 pub use federation::Federation;
 pub(crate) use lenient::read_lenient;
 pub use manifest::{ReadError, manifests, read};
+pub use mesh::Mesh;
 pub use pods::{
     ClientPods, JobPods, KubernetesObject, OPERATOR_FOLDER, OPERATOR_VARIABLES, OPERATOR_VOLUMES,
 };
@@ -173,6 +175,8 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     validation = Rule::new(external_access::POLICY_RULE).message(external_access::POLICY_MESSAGE),
     validation = Rule::new(external_access::POLICY_CHANGE_RULE).message(external_access::POLICY_CHANGE_MESSAGE),
     validation = Rule::new(external_access::ADVERTISE_RULE).message(external_access::ADVERTISE_MESSAGE),
+    validation = Rule::new(mesh::ARGUMENTS_RULE).message(mesh::ARGUMENTS_MESSAGE),
+    validation = Rule::new(mesh::PORT_RULE).message(mesh::PORT_MESSAGE),
     validation = Rule::new(federation::ACCESS_RULE).message(federation::ACCESS_MESSAGE),
     validation = Rule::new(federation::SECURITY_RULE).message(federation::SECURITY_MESSAGE),
     validation = Rule::new(federation::SECRET_RULE).message(federation::SECRET_MESSAGE),
@@ -207,8 +211,8 @@ pub struct ConsulClusterSpec {
     pub client_daemon_set: bool,
 
     /// Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and
-    /// gossip ports. Default: false. The HTTP and HTTPS ports and the clients' DNS port stay open
-    /// to all sources, as does the servers' DNS port if `dns` is set.
+    /// gossip ports. Default: false. The HTTP, HTTPS and gRPC ports and the clients' DNS port stay
+    /// open to all sources, as does the servers' DNS port if `dns` is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub network_policy: bool,
 
@@ -231,6 +235,12 @@ pub struct ConsulClusterSpec {
     /// Service `NAME-dns`, through which the servers answer DNS on port 53. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<Dns>,
+
+    /// Control plane of the service mesh: all agents serve Envoy and consul-dataplane by gRPC on port
+    /// 8502, which accepts only TLS if the cluster has TLS. Default: none. It needs an agent image of
+    /// release 0.3.0 or later. A change restarts the agents one at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesh: Option<Mesh>,
 
     /// External addresses of the servers, for virtual machines and other datacenters that have no route
     /// to pod addresses. Default: none. A change restarts the agents one at a time.

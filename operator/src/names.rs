@@ -76,11 +76,17 @@ pub(crate) const LIVE_SETTINGS_FILE: &str = "0-live-settings.json";
 pub(crate) const MOVED_ASIDE: &str = "consulcluster.dev/moved-aside";
 /// HTTP port of every agent.
 pub(crate) const HTTP_PORT: u16 = 8500;
+/// gRPC port of every agent with `spec.mesh`. The same with and without TLS, as in consul-k8s.
+pub(crate) const GRPC_PORT: u16 = 8502;
 
 /// Name of the HTTP port in pods and Services.
 pub(crate) const HTTP: &str = "http";
 /// Name of the HTTPS port in pods and Services.
 pub(crate) const HTTPS: &str = "https";
+/// Name of the gRPC port in pods and Services, without TLS.
+pub(crate) const GRPC: &str = "grpc";
+/// Its name with TLS. Load balancers and meshes take a port named `grpc` for plain HTTP/2.
+pub(crate) const GRPC_TLS: &str = "tls-grpc";
 
 /// Name of the StatefulSet, headless Service, PodDisruptionBudget and NetworkPolicy of the servers.
 pub(crate) fn server(cluster: &str) -> String {

@@ -77,6 +77,7 @@ pub(crate) fn template(cluster: &ConsulCluster, pod: Pod) -> Value {
         acl: _,
         external_access: _,
         federation: _,
+        mesh: _,
         // No settings of a pod.
         servers: _,
         clients: _,

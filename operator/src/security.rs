@@ -91,7 +91,7 @@ pub(crate) fn has_http(cluster: &ConsulCluster) -> bool {
     stages(cluster).tls < Stage::Full || !only
 }
 
-/// Names and numbers of the ports that serve the HTTP API of the agents.
+/// Names and numbers of the ports that serve the HTTP and gRPC APIs of the agents.
 pub(crate) fn api_ports(cluster: &ConsulCluster) -> Vec<(&'static str, u16)> {
     let mut ports = Vec::new();
     if has_http(cluster) {
@@ -99,6 +99,13 @@ pub(crate) fn api_ports(cluster: &ConsulCluster) -> Vec<(&'static str, u16)> {
     }
     if has_https(cluster) {
         ports.push((names::HTTPS, agent_files::HTTPS_PORT));
+    }
+    if cluster.spec.has_mesh() {
+        let name = match has_https(cluster) {
+            true => names::GRPC_TLS,
+            false => names::GRPC,
+        };
+        ports.push((name, names::GRPC_PORT));
     }
     ports
 }

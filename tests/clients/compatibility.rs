@@ -14,6 +14,7 @@ use tests::{Cluster, run};
 use crate::requests::Request;
 
 mod cli;
+mod grpc;
 mod http;
 mod names;
 mod suite;
@@ -110,6 +111,7 @@ fn page() -> String {
     }
     versions::table(&mut page);
     http_table(&mut page);
+    grpc::table(&mut page);
     cli::table(&mut page);
     names::table(&mut page);
     page

@@ -8,6 +8,7 @@ mod agent;
 mod binary;
 mod cluster;
 mod dns;
+mod envoy;
 mod http;
 mod kube;
 mod large_catalog;
@@ -24,6 +25,10 @@ pub use agent::{Agent, Output, copy_data, run};
 pub use binary::{binary, released_agent};
 pub use cluster::{Cluster, SERVERS};
 pub use dns::{resolve, resolve_at};
+pub use envoy::{
+    Api, Backend, Client, ClientSession, Envoy, Instance, Mesh, SdsServer, consul_binary,
+    envoy_binary, merge,
+};
 pub use http::{Connection, Http, Reply};
 pub use kube::{
     ApiError, Attempt, CRDS, Event, Invariants, KUBE_DEADLINE, Kube, KubeLoad, Options, Resource,

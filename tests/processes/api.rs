@@ -7,6 +7,7 @@ mod cloud_join;
 mod connect;
 mod dns;
 mod federation;
+pub(crate) mod grpc;
 mod ipv6;
 mod kv;
 mod large_catalog;

@@ -8,8 +8,10 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 use std::{fs, thread};
 
+use serde_json::json;
 use tests::{Output, eventually};
 
+use crate::https_server::{HttpsServer, Request};
 use crate::page::Section;
 use crate::secure::{CLIENT, Management, Secure};
 use crate::{consul, run, source};
@@ -29,11 +31,25 @@ struct Entry {
     masked: String,
 }
 
+/// Answers like a Kubernetes API for which every token is that of the service account `default/web`.
+fn kubernetes_api(request: &Request) -> (u16, String) {
+    let uid = "76091af4-4b56-11e9-ac4b-708b11801cbe";
+    let answer = if request.line.contains("/tokenreviews") {
+        let user = json!({"username": "system:serviceaccount:default:web", "uid": uid});
+        json!({"status": {"authenticated": true, "user": user}})
+    } else {
+        json!({"metadata": {"namespace": "default", "name": "web", "uid": uid}})
+    };
+    (200, answer.to_string())
+}
+
 /// Runs all commands against a cluster.
 fn transcript(mut secure: Secure) -> Vec<Entry> {
     let token = Section::of("Consul's command line").token(&secure);
     fs::create_dir(secure.cluster.path("bin")).expect("a new directory");
     symlink(consul(), secure.cluster.path("bin/consul")).expect("a new link");
+    let kubernetes = HttpsServer::new(kubernetes_api);
+    secure.write_file("kubernetes.pem", &kubernetes.ca);
     let mut killed = String::new();
     let mut entries = Vec::new();
     for line in COMMANDS.lines() {
@@ -42,6 +58,7 @@ fn transcript(mut secure: Secure) -> Vec<Entry> {
             let mut command = secure.command("timeout", &token);
             command.args(["120", "bash", "-c", &format!("{PRELUDE}\n{line}")]);
             command.env("A", secure.cluster.address("A"));
+            command.env("KUBERNETES", kubernetes.url(""));
             run(command.env("KILLED", &killed))
         };
         if line == "kill" {

@@ -12,6 +12,9 @@ mod cli;
 mod consul_template;
 mod from_consul;
 mod haproxy;
+#[expect(dead_code, reason = "shared with the tests of logins")]
+#[path = "../processes/security/acl/login/https_server.rs"]
+mod https_server;
 mod instances;
 mod opentofu;
 mod page;

@@ -33,7 +33,7 @@ impl Process for NoProcess {
         Box::pin(futures::stream::empty())
     }
 
-    fn reload(&self) -> Result<(), String> {
+    fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
         Ok(())
     }
 }

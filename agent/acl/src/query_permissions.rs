@@ -43,6 +43,7 @@ impl ResolvedToken {
             | Query::Nodes { .. }
             | Query::Node { .. }
             | Query::Services { .. }
+            | Query::ServiceGroup(_)
             | Query::ServiceNodes { .. }
             | Query::NodeServices { .. }
             | Query::NodeChecks { .. }

@@ -10,6 +10,7 @@ mod backoff;
 mod clock;
 mod descriptors;
 mod disk;
+mod file_lock;
 mod memory;
 mod net;
 mod random;
@@ -24,6 +25,7 @@ pub use backoff::{Backoff, with_jitter};
 pub use clock::{Clock, SystemClock};
 pub use descriptors::{DescriptorPermit, DescriptorUse, Descriptors, raise_descriptor_limit};
 pub use disk::{Disk, File, RealDisk, write_atomic};
+pub use file_lock::FileLock;
 pub use memory::{Keep, MemoryDisk};
 pub use net::{BoxStream, Datagrams, Listener, Net, RealNet, Stream, connect_to_host};
 pub use random::{OsRandom, Random, SeededRandom, bounded};
@@ -31,8 +33,8 @@ pub use retrying_listener::RetryingListener;
 pub use shortage::Shortage;
 pub use sockets::listen_tcp;
 pub use threads::{
-    Pooled, RuntimeThread, Threads, ThreadsGuard, is_timers_thread, leave_pool, main_runtime,
-    move_to_pool,
+    Pooled, RuntimeThread, Threads, ThreadsGuard, for_all_requests, is_timers_thread, leave_pool,
+    main_runtime, move_to_pool,
 };
 pub use unfinished_file::UnfinishedFile;
 

@@ -4,11 +4,12 @@
 //! | --- | --- |
 //! | timers | what has a deadline: gossip, health checks, the leader's tasks |
 //! | requests | connections of HTTP and DNS. The first is the main thread; others start when it is saturated |
+//! | streams | connections of gRPC, at a lower priority. The first starts with the first of them |
 //! | pool | the long parts of requests, at a lower priority: see [`move_to_pool`] |
 //!
 //! Raft has a [`RuntimeThread`] of its own.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ pub struct Threads(Option<Arc<Shared>>);
 struct Shared {
     timers: Handle,
     requests: Arc<RequestThreads>,
+    streams: Arc<RequestThreads>,
     pool: Arc<Pool>,
 }
 
@@ -52,10 +54,21 @@ pub(crate) enum Role {
     Raft,
     Timers,
     Requests(usize),
+    Streams(usize),
 }
 
 thread_local! {
     pub(crate) static ROLE: Cell<Option<Role>> = const { Cell::new(None) };
+    /// The main runtime, on a stream thread, and on the pool while it works for one.
+    static MAIN_RUNTIME: RefCell<Option<Handle>> = const { RefCell::new(None) };
+}
+
+/// Runs code that creates tasks or sockets which other requests will wait for. They belong to the caller's runtime, unless
+/// that is a stream thread's, where those requests would queue behind streams.
+pub fn for_all_requests<T>(create: impl FnOnce() -> T) -> T {
+    let main = MAIN_RUNTIME.with_borrow(Clone::clone);
+    let _entered = main.as_ref().map(Handle::enter);
+    create()
 }
 
 /// Whether the caller runs on the thread for work with a deadline.
@@ -65,7 +78,7 @@ pub fn is_timers_thread() -> bool {
 
 impl Threads {
     /// Starts the timers thread. The calling thread, which runs `main`, is the first of at most `limit` request threads.
-    /// The pool has the same limit.
+    /// The stream threads and the pool have the same limit.
     ///
     /// # Errors
     /// If the process can have no more threads or descriptors.
@@ -74,7 +87,8 @@ impl Threads {
         ROLE.set(Some(Role::Requests(0)));
         let shared = Arc::new(Shared {
             timers: timers.handle(),
-            requests: Arc::new(RequestThreads::new(main, limit)),
+            requests: Arc::new(RequestThreads::new(Role::Requests, main.clone(), limit)),
+            streams: Arc::new(RequestThreads::new(Role::Streams, main, limit)),
             pool: Arc::new(Pool::new(limit)),
         });
         let guard = ThreadsGuard {
@@ -99,6 +113,15 @@ impl Threads {
     pub fn spawn_connection(&self, task: impl Future<Output = ()> + Send + 'static) {
         match &self.0 {
             Some(shared) => shared.requests.spawn_moving(self.pooled(task)),
+            None => drop(tokio::spawn(task)),
+        }
+    }
+
+    /// As [`Threads::spawn_connection`], for one with long-lived streams. Thousands of them have work at the same moment,
+    /// which requests must not queue behind.
+    pub fn spawn_streams(&self, task: impl Future<Output = ()> + Send + 'static) {
+        match &self.0 {
+            Some(shared) => shared.streams.spawn_moving(self.pooled(task)),
             None => drop(tokio::spawn(task)),
         }
     }
@@ -140,6 +163,7 @@ impl Threads {
 
 impl Drop for ThreadsGuard {
     fn drop(&mut self) {
+        self.shared.streams.stop();
         self.shared.requests.stop();
         self.shared.pool.stop();
     }

@@ -98,7 +98,8 @@ impl DirectConfirmation {
             for id in membership.voter_ids().filter(|id| *id != metrics.id) {
                 if let Some(node) = membership.get_node(&id) {
                     let peer = Peer::new(self.network.clone(), id, node);
-                    tokio::spawn(send_heartbeats(peer, metrics.vote, asked.subscribe()));
+                    let sending = send_heartbeats(peer, metrics.vote, asked.subscribe());
+                    agent_env::for_all_requests(|| tokio::spawn(sending));
                 }
             }
             Senders {

@@ -49,19 +49,20 @@ pub struct LeafCache(Mutex<Slots>);
 
 #[derive(Default)]
 struct Slots {
-    by_service: BTreeMap<String, (Slot, u64)>,
+    by_service: BTreeMap<(String, Vec<String>), (Slot, u64)>,
     /// Number of lookups so far.
     lookups: u64,
 }
 
 impl LeafCache {
-    /// Returns the entry of a service, and creates it if necessary.
-    pub(crate) fn slot(&self, service: &str) -> Slot {
+    /// Returns the entry for a service's certificate with these host names, and creates it if necessary.
+    pub(crate) fn slot(&self, service: &str, hosts: &[String]) -> Slot {
+        let key = (service.to_owned(), hosts.to_vec());
         // The map is consistent even after a panic.
         let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         slots.lookups += 1;
         let lookups = slots.lookups;
-        if let Some((slot, used)) = slots.by_service.get_mut(service) {
+        if let Some((slot, used)) = slots.by_service.get_mut(&key) {
             *used = lookups;
             return slot.clone();
         }
@@ -75,9 +76,7 @@ impl LeafCache {
             }
         }
         let slot = Slot::default();
-        slots
-            .by_service
-            .insert(service.to_owned(), (slot.clone(), lookups));
+        slots.by_service.insert(key, (slot.clone(), lookups));
         slot
     }
 }
@@ -125,14 +124,18 @@ mod tests {
     #[test]
     fn least_recently_used_certificate_is_evicted() {
         let cache = LeafCache::default();
-        let held = cache.slot("0");
+        let held = cache.slot("0", &[]);
         for service in 1..CAPACITY {
-            cache.slot(&service.to_string());
+            cache.slot(&service.to_string(), &[]);
         }
-        cache.slot("1");
-        cache.slot("one more");
+        cache.slot("1", &[]);
+        cache.slot("one more", &[]);
         let slots = cache.0.lock().unwrap();
-        let cached = |service: &str| slots.by_service.contains_key(service);
+        let cached = |service: &str| {
+            slots
+                .by_service
+                .contains_key(&(service.to_owned(), Vec::new()))
+        };
         assert_eq!(slots.by_service.len(), CAPACITY);
         assert!(cached("0") && cached("1") && cached("one more") && !cached("2"));
         drop(held);

@@ -16,8 +16,9 @@ use super::settings::KeyKind;
 use super::{Error, spiffe};
 use agent_state::CaRoot;
 
-/// Maximum number of DNS names and addresses in an agent's certificate.
+/// Maximum number of DNS names and addresses in an agent's certificate, and in that of an ingress gateway.
 const NAMES_MAX: usize = 64;
+const INGRESS_NAMES_MAX: usize = 1024;
 
 /// A private key and the CSR for it.
 pub struct KeyAndCsr {
@@ -35,7 +36,7 @@ pub fn request(name: &str, root: &CaRoot) -> Result<KeyAndCsr, Error> {
     request_for(vec![uri(name)?], root)
 }
 
-/// Like [`request`], for an agent, whose certificate also contains DNS names and addresses.
+/// Like [`request`], for an agent or an ingress gateway, whose certificate also contains DNS names and addresses.
 ///
 /// # Errors
 /// When a name is not valid in a certificate.
@@ -94,6 +95,8 @@ pub struct SigningScope<'a> {
     pub datacenter: &'a str,
     /// The domain of its DNS names, without a final dot.
     pub domain: &'a str,
+    /// Whether the subject is an ingress or API gateway, whose certificate may have host names.
+    pub is_ingress: bool,
 }
 
 /// The subject of a certificate request.
@@ -120,9 +123,21 @@ pub fn sign(
 ) -> Result<Signed, Error> {
     let csr = read(csr)?;
     let (name, host, datacenter) = match subject(&csr)? {
-        (name, spiffe::Id::Service(id)) => (name, id.host, id.datacenter),
+        (name, spiffe::Id::Service(id)) => {
+            // Intentions compare the text, so another spelling would escape them.
+            let canonical = spiffe::of_service(&id.host, &id.datacenter, &id.service);
+            match &csr.params.subject_alt_names[1..] {
+                _ if name != canonical => {
+                    return refuse(format!("SPIFFE ID in CSR must be written as {canonical}"));
+                }
+                [] => {}
+                hosts if scope.is_ingress => validate_names(hosts, scope, INGRESS_NAMES_MAX)?,
+                _ => return refuse("CSR must contain one URI, and nothing else".to_owned()),
+            }
+            (name, id.host, id.datacenter)
+        }
         (name, spiffe::Id::Agent(id)) => {
-            validate_names(&csr.params.subject_alt_names[1..], scope.domain)?;
+            validate_names(&csr.params.subject_alt_names[1..], scope, NAMES_MAX)?;
             (name, id.host, id.datacenter)
         }
         (_, spiffe::Id::Other) => {
@@ -192,28 +207,43 @@ fn refuse<T>(why: String) -> Result<T, Error> {
     Err(Error::Request(why))
 }
 
-/// The SPIFFE id in a CSR. Only an agent's may be followed by other names.
+/// The SPIFFE id in a CSR.
 fn subject(csr: &CertificateSigningRequestParams) -> Result<(&str, spiffe::Id), Error> {
-    let (name, others) = match &csr.params.subject_alt_names[..] {
-        [SanType::URI(name), others @ ..] => (name.as_str(), others),
-        _ => return refuse("CSR must contain a URI as its first name".to_owned()),
+    let Some(SanType::URI(name)) = csr.params.subject_alt_names.first() else {
+        return refuse("CSR must contain a URI as its first name".to_owned());
     };
-    match spiffe::parse(name) {
-        Some(id @ spiffe::Id::Agent(_)) => Ok((name, id)),
-        Some(id) if others.is_empty() => Ok((name, id)),
-        Some(_) => refuse("CSR must contain one URI, and nothing else".to_owned()),
+    match spiffe::parse(name.as_str()) {
+        Some(id) => Ok((name.as_str(), id)),
         None => refuse("SPIFFE ID in CSR must be a service or agent ID".to_owned()),
     }
 }
 
 /// Rejects names with which a client could pose as a server: only operators issue certificates of servers.
-fn validate_names(names: &[SanType], domain: &str) -> Result<(), Error> {
-    if names.len() > NAMES_MAX {
-        return refuse(format!("CSR must contain at most {NAMES_MAX} other names"));
+fn validate_names(names: &[SanType], scope: SigningScope<'_>, most: usize) -> Result<(), Error> {
+    if names.len() > most {
+        return refuse(format!("CSR must contain at most {most} other names"));
     }
+    let domain = scope.domain;
+    let datacenter = scope.datacenter;
+    let is_of_ingress = |name: &str| {
+        let is_under = |label: &str| {
+            label != datacenter
+                && (name == format!("*.{label}.{domain}")
+                    || name == format!("*.{label}.{datacenter}.{domain}"))
+        };
+        scope.is_ingress && (is_under("ingress") || is_under("api-gateway"))
+    };
     for name in names {
         match name {
             SanType::IpAddress(_) => {}
+            // Envoy matches intentions against DNS names, too.
+            SanType::DnsName(name) if name.as_str().contains('/') => {
+                return refuse(format!(
+                    "CSR contains {:?}, which is not a DNS name",
+                    name.as_str()
+                ));
+            }
+            SanType::DnsName(name) if is_of_ingress(name.as_str()) => {}
             SanType::DnsName(name) if is_server_name(name.as_str(), domain) => {
                 return refuse(format!(
                     "CSR contains the server name {:?}: remove it from auto_encrypt.dns_san",

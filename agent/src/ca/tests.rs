@@ -17,6 +17,7 @@ mod secondary;
 const NOW: u64 = 1_800_000_000_000;
 const HOUR_MS: u64 = 3_600_000;
 const SCOPE: SigningScope<'_> = SigningScope {
+    is_ingress: false,
     datacenter: "dc1",
     domain: "consul",
 };
@@ -196,12 +197,55 @@ fn agent_certificate_has_its_id_and_no_server_names() {
     let csr = request_of_agent(&web, &["localhost".into()], &[], &root)
         .unwrap()
         .csr;
-    assert_eq!(subject_of(&csr), None);
     let refused = sign(&csr, &root, &domain, SCOPE, TTL, (NOW, 7)).unwrap_err();
     assert!(
         refused.to_string().contains("and nothing else"),
         "{refused}"
     );
+}
+
+#[test]
+fn ingress_gateways_get_host_names_but_not_those_of_servers_or_services() {
+    let root = TestCa::new(json!({})).root();
+    let domain = spiffe::trust_domain(Uuid::from_u128(5));
+    let scope = SigningScope {
+        is_ingress: true,
+        ..SCOPE
+    };
+    let ask = |host: &str| {
+        let id = spiffe::of_service(&domain, "dc1", "edge");
+        let csr = request_of_agent(&id, &[host.to_owned()], &[], &root)
+            .unwrap()
+            .csr;
+        sign(&csr, &root, &domain, scope, TTL, (NOW, 7)).is_ok()
+    };
+    for host in [
+        "shop.example",
+        "*.example",
+        "*.ingress.consul",
+        "*.ingress.dc1.consul",
+        "*.api-gateway.consul",
+    ] {
+        assert!(ask(host), "{host}");
+    }
+    let other = spiffe::of_service(&domain, "dc1", "admin");
+    for host in ["server.dc1.consul", "*.dc1.consul", &other] {
+        assert!(!ask(host), "{host}");
+    }
+}
+
+#[test]
+fn another_spelling_of_a_service_is_not_signed() {
+    let root = TestCa::new(json!({})).root();
+    let domain = spiffe::trust_domain(Uuid::from_u128(5));
+    let csr = request(
+        &format!("spiffe://{domain}/ns/default/dc/dc1/svc/%77eb"),
+        &root,
+    )
+    .unwrap()
+    .csr;
+    let refused = sign(&csr, &root, &domain, SCOPE, TTL, (NOW, 7)).unwrap_err();
+    assert!(refused.to_string().ends_with("/svc/web"), "{refused}");
 }
 
 #[test]

@@ -84,6 +84,15 @@ struct AgentFlags {
     /// Enable script checks from configuration files and the HTTP API
     #[arg(long)]
     enable_script_checks: Option<bool>,
+    /// Port of gRPC without TLS, for Envoy proxies; -1 disables it [default: -1, with -dev 8502]
+    #[arg(long)]
+    grpc_port: Option<i64>,
+    /// Port of gRPC with TLS, which needs a certificate; -1 disables it [default: -1]
+    #[arg(long)]
+    grpc_tls_port: Option<i64>,
+    /// Whether services may connect where no intention matches: allow or deny [default: the default policy of ACLs]
+    #[arg(long)]
+    default_intention_policy: Option<String>,
     /// Configuration in HCL, which overrides configuration files; may be repeated
     #[arg(long)]
     hcl: Vec<String>,
@@ -281,6 +290,9 @@ fn layer(flags: AgentFlags) -> Result<Layer, Failure> {
         domain,
         enable_local_script_checks,
         enable_script_checks,
+        grpc_port,
+        grpc_tls_port,
+        default_intention_policy,
         hcl: _,
         http_port,
         https_port,
@@ -366,6 +378,9 @@ fn layer(flags: AgentFlags) -> Result<Layer, Failure> {
     layer.retry_join_wan.extend(join_wan);
     layer.http_config.allow_write_http_from = allow_write_http_from;
     layer.ports.dns = dns_port.map(Number);
+    layer.default_intention_policy = default_intention_policy;
+    layer.ports.grpc = grpc_port.map(Number);
+    layer.ports.grpc_tls = grpc_tls_port.map(Number);
     layer.ports.http = http_port.map(Number);
     layer.ports.https = https_port.map(Number);
     layer.ports.serf_lan = serf_lan_port.map(Number);

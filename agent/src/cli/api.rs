@@ -86,13 +86,7 @@ impl ApiFlags {
     pub(crate) fn client(&self, io: &mut Io<'_>) -> Result<Client, Failure> {
         let wrong = || Failure::because("Error connecting to Consul agent");
         let variables = io.env;
-        let env = |name: &str| {
-            let value = variables(name)?;
-            // $(cat FILE) leaves a byte-order mark, and the first half of a line end of Windows.
-            let value = value.trim_start_matches('\u{feff}');
-            let value = value.trim_end_matches(['\r', '\n']);
-            Some(value.to_owned()).filter(|value| !value.is_empty())
-        };
+        let env = |name: &str| variable(variables, name);
         self.refuse_unsupported(&env)?;
         for name in ["CONSUL_HTTP_SSL", "CONSUL_HTTP_SSL_VERIFY"] {
             if let Some(value) = env(name).filter(|value| go_bool::parse(value).is_none()) {
@@ -129,6 +123,13 @@ impl ApiFlags {
             Some(token) => client.with_token(&token).map_err(Failure::because("token")),
             None => Ok(client),
         }
+    }
+
+    /// The token that [`ApiFlags::client`] sends. Its file, which may be a pipe, is not read again afterwards.
+    pub(super) fn load_token(&mut self, io: &Io<'_>) -> Result<Option<String>, Failure> {
+        self.token = self.token(&|name| variable(io.env, name))?;
+        self.token_file = None;
+        Ok(self.token.clone())
     }
 
     /// The flags that were given, for other commands to reach the same agent. Never the secret of `-token`.
@@ -200,6 +201,21 @@ impl ApiFlags {
         }
         Ok(())
     }
+}
+
+/// The value of a flag, or else of an environment variable; `None` if both are empty.
+pub(super) fn flag_or_variable(flag: Option<&str>, name: &str, io: &Io<'_>) -> Option<String> {
+    let flag = flag.filter(|value| !value.is_empty()).map(str::to_owned);
+    flag.or_else(|| variable(io.env, name))
+}
+
+/// The value of an environment variable, unless it is empty.
+fn variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> {
+    let value = env(name)?;
+    // $(cat FILE) leaves a byte-order mark, and the first half of a line end of Windows.
+    let value = value.trim_start_matches('\u{feff}');
+    let value = value.trim_end_matches(['\r', '\n']);
+    Some(value.to_owned()).filter(|value| !value.is_empty())
 }
 
 /// The token in a file; `None` when the file is empty.

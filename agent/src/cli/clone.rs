@@ -100,7 +100,7 @@ fn check_directories(directories: &[PathBuf]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn lock(directory: &Path) -> Result<std::fs::File, Failure> {
+fn lock(directory: &Path) -> Result<agent_env::FileLock, Failure> {
     lock_data_dir(directory, "stop it, or clone a copy of the directory")
         .map_err(super::agent::startup_failure)
 }

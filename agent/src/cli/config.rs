@@ -9,7 +9,7 @@ use serde_json::ser::PrettyFormatter;
 use super::api::{ApiFlags, ServerFlags};
 use super::document_file::DocumentFile;
 use super::{CommandResult, Failure, Io, command, escape, flags};
-use agent_client::{escape_path, query};
+use agent_client::{Response, escape_path, query};
 
 /// Begins the message about an entry that cannot be parsed.
 pub(super) const UNREADABLE: &str = "Failed to decode config entry input";
@@ -142,13 +142,21 @@ async fn write(args: &[String], io: &mut Io<'_>) -> CommandResult {
         params.push(("cas", Some(index)));
     }
     let path = format!("/v1/config{}", query(params));
-    let written = client.put_json(&path, Bytes::from(entry.to_string())).await;
-    let written: bool = written.map_err(|error| {
+    let response = client.put(&path, Bytes::from(entry.to_string())).await;
+    let response = response.and_then(Response::success).map_err(|error| {
         let error = error.to_string();
         let place = document.place(&error);
         let text = format!("Error writing config entry {kind}/{name} from {place}: {error}");
         Failure::Message(text)
     })?;
+    let written: bool = serde_json::from_slice(&response.body).map_err(Failure::because(
+        &format!("Error writing config entry {kind}/{name}"),
+    ))?;
+    let warnings = response.headers.get_all("X-Consul-Config-Warning").iter();
+    let warnings = warnings.filter_map(|value| value.to_str().ok());
+    for warning in warnings.flat_map(|value| value.split("; ")) {
+        io.warn(format!("Warning: {warning}"));
+    }
     if !written {
         return Err(Failure::Message(format!(
             "Config entry not updated: {kind}/{name}"

@@ -8,6 +8,8 @@ use agent_testing::{ScriptedAnswer, ScriptedServer};
 mod acl;
 mod certificates;
 mod cluster;
+mod connect;
+mod envoy;
 mod input;
 mod mesh;
 

@@ -7,8 +7,12 @@ pub(super) const RESOURCE: &str = "resource is not supported: Consul's resource 
     removed from later versions";
 
 /// Reason why `agent troubleshoot` is not supported.
-pub(super) const TROUBLESHOOT: &str = "troubleshoot is not supported: it reads the configuration of Envoy proxies, and \
-    there is no Envoy control plane here";
+pub(super) const TROUBLESHOOT: &str = "troubleshoot is not supported: read /clusters, /config_dump and /certs on the \
+    admin address of Envoy (default: localhost:19000), and test intentions with 'agent intention check'";
+
+/// Reason why `agent connect proxy` is not supported.
+pub(super) const CONNECT_PROXY: &str =
+    "connect proxy is not supported: there is no built-in proxy; run 'agent connect envoy' instead";
 
 /// Fails with the reason, or prints it when the help was asked for.
 pub(super) fn run(command: &str, reason: &str, args: &[String]) -> CommandResult {

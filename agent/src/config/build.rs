@@ -178,7 +178,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
     let dev = layer.dev == Some(true);
     let server = layer.server.unwrap_or(dev);
     let bootstrap = check_bootstrap(&layer, dev, server, warnings)?;
-    let ports = check_ports(&layer)?;
+    let mut ports = check_ports(&layer)?;
     let (bind_addr, serf_lan_bind, advertise_addr) = check_addresses(&layer, dev, machine)?;
     let (default_query_time, max_query_time) = check_query_times(&layer)?;
     let (data_dir, data_dir_is_temporary) = check_data_dir(&layer, dev, machine)?;
@@ -192,6 +192,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
     let auto_encrypt = super::auto_encrypt::check(&layer, server)?;
     let node_name = names::node_name(&layer, machine, warnings)?;
     let tls = super::tls::check(&layer, &node_name, &auto_encrypt, warnings)?;
+    ports.grpc = super::grpc::plaintext_port(&layer, &ports, &auto_encrypt, warnings);
     Ok(Config {
         server,
         bootstrap,
@@ -222,6 +223,8 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         http_config: super::http::check(&layer)?,
         enable_debug: layer.enable_debug.unwrap_or(false),
         https: super::http::https_addresses(&layer, ports.https, &tls, auto_encrypt.tls, warnings)?,
+        grpc: super::grpc::check(&layer, &ports)?,
+        expose_ports: services::expose_ports(&layer, warnings)?,
         auto_encrypt,
         tls,
         dns: super::dns::check(&layer, ports.dns)?,
@@ -261,6 +264,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         acl: super::acl::check(&layer, warnings)?,
         encryption: super::encrypt::check(&layer)?,
         connect: super::connect::check(&layer.connect, is_secondary, warnings)?,
+        default_intention_policy: super::connect::intention_policy(&layer)?,
         reconnect_timeout: at_least("reconnect_timeout", reconnect, HOUR * 72, HOUR * 8)?,
         default_query_time,
         max_query_time,
@@ -446,6 +450,12 @@ fn check_ports(layer: &Layer) -> Result<Ports, Error> {
         serf_wan: optional("ports.serf_wan", layer.ports.serf_wan, 8302)?,
         http: optional("ports.http", layer.ports.http, 8500)?,
         https: optional("ports.https", layer.ports.https.or(Some(Number(-1))), 0)?,
+        grpc: optional("ports.grpc", layer.ports.grpc.or(Some(Number(-1))), 0)?,
+        grpc_tls: optional(
+            "ports.grpc_tls",
+            layer.ports.grpc_tls.or(Some(Number(-1))),
+            0,
+        )?,
         dns: optional("ports.dns", layer.ports.dns, 8600)?,
         sidecar: services::sidecar_ports(layer)?,
     })

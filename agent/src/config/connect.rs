@@ -2,9 +2,10 @@
 
 use super::Error;
 use super::build::invalid;
-use super::layer::ConnectLayer;
+use super::layer::{ConnectLayer, Layer};
 use crate::ca;
 use crate::ca::settings::{self, PROVIDER, ParsedSettings};
+use agent_acl::DefaultPolicy;
 
 /// Settings of the service mesh.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,6 +49,18 @@ pub(super) fn check(
         enabled: layer.enabled.unwrap_or(true),
         ca: parsed,
     })
+}
+
+/// The value of `default_intention_policy`.
+pub(super) fn intention_policy(layer: &Layer) -> Result<Option<DefaultPolicy>, Error> {
+    match layer.default_intention_policy.as_deref().unwrap_or("") {
+        "" => Ok(None),
+        "allow" => Ok(Some(DefaultPolicy::Allow)),
+        "deny" => Ok(Some(DefaultPolicy::Deny)),
+        other => invalid(format!(
+            "default_intention_policy cannot be {other:?}: must be \"allow\" or \"deny\""
+        )),
+    }
 }
 
 #[cfg(test)]

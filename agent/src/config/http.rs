@@ -76,7 +76,7 @@ pub(super) fn https_addresses(
     Ok(addresses)
 }
 
-/// Listen addresses of the HTTP API.
+/// Listen addresses of one protocol: those of its key, or else `client_addr`.
 pub(super) fn addresses(
     layer: &Layer,
     key: &'static str,

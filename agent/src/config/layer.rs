@@ -105,6 +105,7 @@ layers! {
         connect: ConnectLayer,
         data_dir: Option<String>,
         datacenter: Option<String>,
+        default_intention_policy: Option<String>,
         default_query_time: Option<GoDuration>,
         disable_coordinates: Option<bool>,
         enable_agent_tls_for_checks: Option<bool>,
@@ -201,6 +202,8 @@ layers! {
     }
     AddressesLayer {
         dns: Option<String>,
+        grpc: Option<String>,
+        grpc_tls: Option<String>,
         http: Option<String>,
         https: Option<String>,
     }
@@ -319,6 +322,8 @@ layers! {
         write_rate: Option<Rate>,
     }
     PerformanceLayer {
+        grpc_keepalive_interval: Option<GoDuration>,
+        grpc_keepalive_timeout: Option<GoDuration>,
         leave_drain_time: Option<GoDuration>,
         raft_multiplier: Option<Number>,
         request_threads: Option<Number>,
@@ -326,6 +331,10 @@ layers! {
     }
     PortsLayer {
         dns: Option<Number>,
+        expose_max_port: Option<Number>,
+        expose_min_port: Option<Number>,
+        grpc: Option<Number>,
+        grpc_tls: Option<Number>,
         http: Option<Number>,
         https: Option<Number>,
         serf_lan: Option<Number>,
@@ -336,6 +345,7 @@ layers! {
     }
     TlsLayer {
         defaults: TlsInterfaceLayer,
+        grpc: TlsInterfaceLayer,
         https: TlsInterfaceLayer,
         internal_rpc: TlsInterfaceLayer,
     }
@@ -346,6 +356,7 @@ layers! {
         key_file: Option<String>,
         tls_cipher_suites: Option<String>,
         tls_min_version: Option<String>,
+        use_auto_cert: Option<bool>,
         verify_incoming: Option<bool>,
         verify_outgoing: Option<bool>,
         verify_server_hostname: Option<bool>,

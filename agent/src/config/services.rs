@@ -61,12 +61,34 @@ fn error_at(place: &Option<Place>, message: String) -> Error {
     }
 }
 
-/// The port range for sidecars.
-pub(super) fn sidecar_ports(layer: &Layer) -> Result<Option<(u16, u16)>, Error> {
-    let port = |key, value, default: u16| match value {
+/// One end of a port range; `None` if it disables the range.
+fn port(key: &str, value: Option<Number>, default: u16) -> Result<Option<u16>, Error> {
+    match value {
         Some(Number(number)) if number < 1 => Ok(None),
         value => within(key, value, default, 1, 65535).map(Some),
-    };
+    }
+}
+
+/// The port range for exposed checks. An empty one is no error, because release 0.2.0 started with any value.
+pub(super) fn expose_ports(
+    layer: &Layer,
+    warnings: &mut Vec<String>,
+) -> Result<Option<(u16, u16)>, Error> {
+    let min = port("ports.expose_min_port", layer.ports.expose_min_port, 21500)?;
+    let max = port("ports.expose_max_port", layer.ports.expose_max_port, 21755)?;
+    match min.zip(max) {
+        Some((min, max)) if min > max => {
+            warnings.push(format!(
+                "ports.expose_min_port ({min}) is more than ports.expose_max_port ({max}), so no check can be exposed: correct the range"
+            ));
+            Ok(None)
+        }
+        range => Ok(range),
+    }
+}
+
+/// The port range for sidecars.
+pub(super) fn sidecar_ports(layer: &Layer) -> Result<Option<(u16, u16)>, Error> {
     let min = port(
         "ports.sidecar_min_port",
         layer.ports.sidecar_min_port,

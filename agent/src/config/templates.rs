@@ -46,6 +46,8 @@ pub(super) fn expand(
     for (key, setting) in [
         ("client_addr", &mut layer.client_addr),
         ("addresses.dns", &mut layer.addresses.dns),
+        ("addresses.grpc", &mut layer.addresses.grpc),
+        ("addresses.grpc_tls", &mut layer.addresses.grpc_tls),
         ("addresses.http", &mut layer.addresses.http),
         ("addresses.https", &mut layer.addresses.https),
     ] {

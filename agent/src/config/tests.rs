@@ -9,7 +9,7 @@ mod keys;
 mod services;
 mod sources;
 
-fn machine() -> Machine {
+pub(super) fn machine() -> Machine {
     Machine {
         hostname: "host".into(),
         private_ipv4: vec!["10.0.0.1".parse().expect("valid")],

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::build::{at_least, invalid};
-use super::layer::{Layer, TlsInterfaceLayer};
+use super::layer::{Layer, Number, TlsInterfaceLayer};
 use super::{AutoEncrypt, Error};
 
 /// TLS settings. Block `tls`.
@@ -12,13 +12,19 @@ use super::{AutoEncrypt, Error};
 pub struct Tls {
     /// TLS of the HTTPS API. Block `tls.https` over `tls.defaults`.
     pub https: TlsInterface,
+    /// TLS of gRPC; `None` without `ports.grpc_tls`, or if the settings are unusable. Block `tls.grpc` over
+    /// `tls.defaults`.
+    pub grpc: Option<TlsInterface>,
+    /// Whether gRPC presents the certificate of `auto_encrypt` if it has no files. Key `tls.grpc.use_auto_cert`. Default
+    /// false.
+    pub grpc_uses_auto_cert: bool,
     /// TLS of the servers' RPC: Raft and forwarded requests. Block `tls.internal_rpc` over `tls.defaults`.
     pub rpc: TlsInterface,
     /// Whether servers must have a certificate with the name `server.DATACENTER.DOMAIN`, both when they accept and when
     /// they open a connection. Key `tls.internal_rpc.verify_server_hostname`. Implies `verify_outgoing`. Default false.
     pub verify_server_hostname: bool,
-    /// Time limit for the TLS handshake of an HTTPS client. Key `limits.https_handshake_timeout`. At least 1ms. Default
-    /// 5s.
+    /// Time limit for the TLS handshake of an HTTPS or gRPC client. Key `limits.https_handshake_timeout`. At least 1ms.
+    /// Default 5s.
     pub https_handshake_timeout: Duration,
     /// With `enable_agent_tls_for_checks`, checks use the CAs and the certificate of `rpc`, and expect this name unless
     /// they have their own. Key `server_name`. Default: the node's name.
@@ -57,6 +63,13 @@ pub enum TlsVersion {
     V13,
 }
 
+impl Tls {
+    /// The settings of each kind of connection, that between agents first.
+    pub fn interfaces(&self) -> impl Iterator<Item = &TlsInterface> {
+        [&self.rpc, &self.https].into_iter().chain(&self.grpc)
+    }
+}
+
 impl TlsInterface {
     /// Whether a certificate is configured.
     pub fn has_certificate(&self) -> bool {
@@ -88,6 +101,8 @@ pub(super) fn check(
         name_for_checks: for_checks.then(|| server_name.unwrap_or(node_name).to_owned()),
         rpc: interface("internal_rpc", &rpc, auto.tls)?,
         https: interface("https", &https, auto.tls)?,
+        grpc: grpc(layer, auto, warnings),
+        grpc_uses_auto_cert: grpc_uses_auto_cert(layer, auto),
         verify_server_hostname,
         https_handshake_timeout: at_least(
             "limits.https_handshake_timeout",
@@ -105,6 +120,40 @@ pub(super) fn check(
     // As in Consul: without TLS there is no name to verify.
     tls.rpc.verify_outgoing |= verify_server_hostname;
     Ok(tls)
+}
+
+/// Whether gRPC has a certificate, from files or from `auto_encrypt`.
+pub(super) fn grpc_has_certificate(layer: &Layer, auto: &AutoEncrypt) -> bool {
+    let blocks = [&layer.tls.grpc, &layer.tls.defaults];
+    let file = first_set(&blocks, |l| l.cert_file.clone());
+    file.is_some_and(|file| !file.is_empty()) || grpc_uses_auto_cert(layer, auto)
+}
+
+fn grpc_uses_auto_cert(layer: &Layer, auto: &AutoEncrypt) -> bool {
+    auto.tls && layer.tls.grpc.use_auto_cert == Some(true)
+}
+
+/// The settings of `ports.grpc_tls`. Unusable ones are no error, because release 0.2.0 started with them.
+fn grpc(layer: &Layer, auto: &AutoEncrypt, warnings: &mut Vec<String>) -> Option<TlsInterface> {
+    layer.ports.grpc_tls.filter(|Number(port)| *port > 0)?;
+    if !grpc_has_certificate(layer, auto) {
+        warnings.push(
+            "ports.grpc_tls is set, but there is no certificate, so every connection to it fails: set cert_file and key_file in tls.grpc or tls.defaults, or tls.grpc.use_auto_cert on a client with auto_encrypt.tls"
+                .to_owned(),
+        );
+        return None;
+    }
+    // The agent opens no gRPC connections.
+    let incoming_only = TlsInterfaceLayer {
+        verify_outgoing: Some(false),
+        ..layer.tls.grpc.clone()
+    };
+    let blocks = [&incoming_only, &layer.tls.defaults];
+    interface("grpc", &blocks, grpc_uses_auto_cert(layer, auto))
+        .inspect_err(|error| {
+            warnings.push(format!("every connection to ports.grpc_tls fails: {error}"));
+        })
+        .ok()
 }
 
 /// The value from the first layer that sets it.

@@ -24,6 +24,8 @@ pub(crate) enum Protocol {
     Http,
     /// Closed, because an answer would need a handshake.
     Https,
+    /// Closed. Shares the descriptors of HTTP.
+    Grpc,
     /// Closed.
     Dns,
 }
@@ -55,6 +57,7 @@ impl LimitedListener {
         let (purpose, effect) = match self.protocol {
             Protocol::Http => (DescriptorUse::Http, "refusing HTTP connections"),
             Protocol::Https => (DescriptorUse::Http, "refusing HTTPS connections"),
+            Protocol::Grpc => (DescriptorUse::Http, "refusing gRPC connections"),
             Protocol::Dns => (DescriptorUse::Dns, "refusing DNS connections"),
         };
         if let Some(permit) = self.descriptors.take(purpose) {

@@ -1,12 +1,15 @@
-//! HTTP API and DNS of a running agent.
+//! HTTP API, gRPC and DNS of a running agent.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
+use futures::future::{OptionFuture, join};
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::Level;
@@ -14,16 +17,15 @@ use tracing::Level;
 use super::StartError;
 use super::reload::Reloader;
 use super::watches::Watches;
-use crate::config::Config;
+use crate::config::{Config, HttpAddress};
 use crate::connection_limit::{LimitedListener, Protocol};
-use crate::dns;
 use crate::http::{self, Build, InProcess, Parts, Process, Server};
 use crate::log::audit::AuditLog;
 use crate::log::{Log, Monitor};
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::tls::{Https, Tls};
-use crate::{BUILD_DATE, REVISION, VERSION};
+use crate::{BUILD_DATE, REVISION, VERSION, dns, grpc};
 use agent_env::{Env, Listener};
 
 /// Longest time to finish responses after the node has stopped, such as the one to the request that asked for the leave.
@@ -34,6 +36,8 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Bound {
     http: Vec<Box<dyn Listener>>,
     https: Vec<Box<dyn Listener>>,
+    grpc: Vec<Box<dyn Listener>>,
+    grpc_tls: Vec<Box<dyn Listener>>,
     dns: dns::Bound,
 }
 
@@ -55,10 +59,29 @@ pub(super) async fn bind(env: &Env, config: &Config) -> Result<Bound, StartError
         let limit = |listener| LimitedListener::boxed(listener, env.net.descriptors(), protocol);
         listeners.into_iter().map(limit).collect()
     };
+    let grpc = async |addresses: &[HttpAddress]| {
+        let bound = http::bind(&*env.net, addresses).await;
+        bound.map_err(StartError::Grpc)
+    };
     Ok(Bound {
         http: limited(http::bind(&*env.net, &config.http).await?, Protocol::Http),
         https: limited(http::bind(&*env.net, &config.https).await?, Protocol::Https),
+        grpc: limited(grpc(&config.grpc.addresses).await?, Protocol::Grpc),
+        grpc_tls: limited(grpc(&config.grpc.tls_addresses).await?, Protocol::Grpc),
         dns: dns::bind(&*env.net, &config.dns.addresses).await?,
+    })
+}
+
+/// The address of gRPC that `-dev` has chosen by itself, if it is in use. That must not prevent the start.
+pub(super) fn taken_default_address(config: &Config) -> Option<SocketAddr> {
+    let chosen = config.grpc.addresses.iter();
+    let mut chosen = chosen.filter(|_| config.grpc.is_dev_default);
+    chosen.find_map(|address| match address {
+        HttpAddress::Tcp(address) => {
+            let error = TcpListener::bind(address).err()?;
+            (error.kind() == io::ErrorKind::AddrInUse).then_some(*address)
+        }
+        HttpAddress::Unix(_) => None,
     })
 }
 
@@ -87,6 +110,15 @@ impl Bound {
             &metrics,
             shutdown.clone(),
         );
+        let grpc = (!self.grpc.is_empty() || !self.grpc_tls.is_empty()).then(|| {
+            let server = grpc::Server::new(
+                node.clone(),
+                Arc::clone(&dns),
+                Arc::clone(&metrics),
+                shutdown.clone(),
+            );
+            server.run(self.grpc, self.grpc_tls).boxed()
+        });
         let dns = tokio::spawn(dns.run(self.dns));
         node.measure_leader(&metrics);
         node.count_requests(&metrics);
@@ -112,7 +144,8 @@ impl Bound {
             Box::new(https) as Box<dyn Listener>
         });
         let listeners = self.http.into_iter().chain(secured).chain([own_listener]);
-        let task = tokio::spawn(server.run(listeners.collect()));
+        let http = server.run(listeners.collect());
+        let task = tokio::spawn(join(http, OptionFuture::from(grpc)).map(drop));
         Api {
             shutdown,
             task,
@@ -166,8 +199,8 @@ impl Process for AgentProcess {
         lines.boxed()
     }
 
-    fn reload(&self) -> Result<(), String> {
-        self.reloader.reload()
+    fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
+        Ok(self.reloader.reload()?)
     }
 
     fn debug_config(&self, settings: &http::Settings) -> serde_json::Value {

@@ -41,7 +41,7 @@ fn fingerprint(reloader: &Reloader) -> u64 {
     for file in config::files::read(&flags.paths, flags.format).unwrap_or_default() {
         (file.name, file.text).hash(&mut hasher);
     }
-    for tls in [&current.tls.rpc, &current.tls.https] {
+    for tls in current.tls.interfaces() {
         let authorities = tls.ca_path.as_deref().and_then(|path| files_of(path).ok());
         let files = [&tls.ca_file, &tls.cert_file, &tls.key_file];
         for path in files

@@ -25,6 +25,7 @@ pub(super) fn print(config: &Config, node_id: Option<&str>) -> String {
         verified(&config.tls.rpc),
         config.tls.verify_server_hostname
     );
+    let verifies_grpc = config.tls.grpc.iter().any(|tls| tls.verify_incoming);
     let http: Vec<_> = config.http.iter().map(ToString::to_string).collect();
     let lines = [
         ("Release", format!("'{PRODUCT} {AGENT_VERSION}'")),
@@ -55,9 +56,11 @@ pub(super) fn print(config: &Config, node_id: Option<&str>) -> String {
         (
             "Client Addr",
             format!(
-                "{http:?} (HTTP: {}, HTTPS: {}, DNS: {})",
+                "{http:?} (HTTP: {}, HTTPS: {}, gRPC: {}, gRPC-TLS: {}, DNS: {})",
                 port(config.ports.http),
                 port(config.ports.https),
+                port(config.ports.grpc),
+                port(config.ports.grpc_tls),
                 port(config.ports.dns)
             ),
         ),
@@ -73,6 +76,7 @@ pub(super) fn print(config: &Config, node_id: Option<&str>) -> String {
         ("Gossip Encryption", is_encrypted(config).to_string()),
         ("ACL Enabled", config.acl.enabled.to_string()),
         ("HTTPS TLS", verified(&config.tls.https)),
+        ("gRPC TLS", format!("Verify Incoming: {verifies_grpc}")),
         ("Internal RPC TLS", rpc_tls),
     ];
     let mut text = String::from("==> Starting Consul agent...\n");

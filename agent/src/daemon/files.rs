@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use super::{Error, failed, shortage};
 use crate::config::Config;
+use agent_env::FileLock;
 
-/// Creates the data folder if necessary and locks it until the returned file is closed. Two agents that write to the
+/// Creates the data folder if necessary and locks it until the result is dropped. Two agents that write to the
 /// same Raft log would corrupt it. `remedy` is what to do if it is in use.
-pub(crate) fn lock_data_dir(path: &Path, remedy: &'static str) -> Result<fs::File, Error> {
+pub(crate) fn lock_data_dir(path: &Path, remedy: &'static str) -> Result<FileLock, Error> {
     if fs::metadata(path).is_ok_and(|found| !found.is_dir()) {
         return Err(Error::NotADirectory(path.to_owned()));
     }
@@ -21,8 +22,8 @@ pub(crate) fn lock_data_dir(path: &Path, remedy: &'static str) -> Result<fs::Fil
     let mut options = fs::File::options();
     options.create(true).truncate(false).write(true);
     let lock = shortage::retry(|| options.open(&file)).map_err(failed)?;
-    match lock.try_lock() {
-        Ok(()) => Ok(lock),
+    match FileLock::try_new(lock) {
+        Ok(lock) => Ok(lock),
         Err(fs::TryLockError::WouldBlock) => Err(Error::InUse {
             path: path.to_owned(),
             remedy,

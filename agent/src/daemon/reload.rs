@@ -9,7 +9,16 @@ use super::service_manager::ServiceManager;
 use super::watches::Watches;
 use crate::config::{self, Bootstrap, Config, Loaded, Machine};
 use crate::log::Log;
-use crate::node::Node;
+use crate::node::{Node, ReloadError};
+
+/// Why a reload failed. The agent keeps its configuration.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error(transparent)]
+    Load(#[from] config::Error),
+    #[error(transparent)]
+    Apply(#[from] ReloadError),
+}
 
 /// Reloads the configuration and applies the settings that need no restart. Cloning is cheap.
 #[derive(Clone)]
@@ -107,20 +116,22 @@ impl Reloader {
     ///
     /// # Errors
     /// The new configuration is invalid. The agent keeps the old one.
-    pub(super) fn reload(&self) -> Result<(), String> {
+    pub(super) fn reload(&self) -> Result<(), Error> {
         let _one = self
             .inner
             .reloading
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         self.service_manager().reloading();
-        let result = self.load_and_apply();
+        let result = self.load_and_apply().inspect_err(|error| {
+            tracing::error!(target: "agent", error = error.to_string(), "Failed to reload configs");
+        });
         // Also after an error: the agent goes on with the old configuration.
         self.service_manager().ready();
         result
     }
 
-    fn load_and_apply(&self) -> Result<(), String> {
+    fn load_and_apply(&self) -> Result<(), Error> {
         let Inner {
             flags,
             machine,
@@ -131,14 +142,9 @@ impl Reloader {
             node,
             watches,
         } = &*self.inner;
-        let failed = |error: String| {
-            tracing::error!(target: "agent", error, "Failed to reload configs");
-            error
-        };
-        let loaded = load(flags, machine).map_err(|error| failed(error.to_string()))?;
+        let loaded = load(flags, machine)?;
         if let Some(node) = node.get() {
-            node.reload(&loaded.config)
-                .map_err(|error| failed(error.to_string()))?;
+            node.reload(&loaded.config)?;
         }
         for warning in &loaded.warnings {
             tracing::warn!(target: "agent", "{warning}");

@@ -267,7 +267,7 @@ async fn a_reload_applies_what_it_can_and_keeps_the_rest() {
     assert!(bed.reloader.current().leave_on_terminate);
     assert_eq!(bed.reloader.current().node_name, "a", "needs a restart");
     std::fs::write(&path, "leave_on_terminate = fals").expect("written");
-    let error = bed.reloader.reload().expect_err("broken");
+    let error = bed.reloader.reload().expect_err("broken").to_string();
     assert!(
         error.ends_with("a.hcl:1:22: expected a value: text needs quotes"),
         "{error}"

@@ -15,6 +15,7 @@ use crate::rpc::{self, Consistency, ReadOptions, Reply};
 use crate::translate;
 use agent_acl::HIDDEN_SECRET;
 use agent_env::{Env, Random as _, SeededRandom};
+use agent_state::entries::gateways::{API, GatewayService};
 use agent_state::{Answer, PreparedQuery, Query, QueryFailover, ServiceHealth};
 use agent_types::Secret;
 use agent_types::coordinate::RttOrder;
@@ -25,6 +26,8 @@ const SERVER_SERVICE: &str = "consul";
 /// Looks up names in the configured domains.
 pub(super) struct Lookup<A> {
     pub(super) api: A,
+    /// Whose permissions the answers reflect.
+    pub(super) reader: Reader,
     pub(super) env: Env,
     pub(super) settings: Dns,
     pub(super) domains: Domains,
@@ -115,6 +118,9 @@ impl<A: Api> Lookup<A> {
                 };
                 builder.service(&service, &self.instances(query).await?.0)
             }
+            NameTarget::ApiGateway(service) => {
+                builder.service(&service, &Box::pin(self.api_gateways(&service)).await?)
+            }
             NameTarget::Virtual(service) => {
                 match self.read(Query::VirtualIp { service }).await?.answer {
                     Answer::VirtualIp(Some(ips)) => builder.address(ips.address().into()),
@@ -127,10 +133,33 @@ impl<A: Api> Lookup<A> {
         })
     }
 
+    /// The healthy instances of the API gateways that have a route to a service, in random order.
+    async fn api_gateways(&self, service: &str) -> Result<Vec<ServiceHealth>, rpc::Error> {
+        let kind = API.to_owned();
+        let Answer::Entries(gateways) = self.read(Query::Entries { kind }).await?.answer else {
+            return Ok(Vec::new());
+        };
+        let mut instances = Vec::new();
+        for entry in gateways {
+            let gateway = entry.name.clone();
+            let rows = self.read(Query::GatewayServices { gateway }).await?.answer;
+            let is_it =
+                |row: &GatewayService| row.kind == API && row.service.to_lowercase() == service;
+            if matches!(rows, Answer::GatewayServices(rows) if rows.iter().any(is_it)) {
+                instances.extend(self.instances(instances_of(&entry.name, None)).await?.0);
+            }
+        }
+        // A service of another kind may have the same name.
+        instances.retain(|instance| instance.service.kind == API);
+        self.shuffle(&mut instances);
+        Ok(instances)
+    }
+
     /// The same lookup in another datacenter.
     fn at(&self, datacenter: String) -> Self {
         Self {
             api: self.api.at(&datacenter),
+            reader: self.reader.clone(),
             env: self.env.clone(),
             settings: self.settings.clone(),
             translate_answers: self.translate_wan_addrs,
@@ -139,6 +168,15 @@ impl<A: Api> Lookup<A> {
                 datacenter,
                 ..self.domains.clone()
             },
+        }
+    }
+
+    /// This lookup with the permissions of a token.
+    pub(super) fn with_token(&self, secret: Secret) -> Self {
+        Self {
+            reader: Reader::Token(secret),
+            translate_answers: false,
+            ..self.at(self.domains.datacenter.clone())
         }
     }
 
@@ -162,7 +200,7 @@ impl<A: Api> Lookup<A> {
         let query = prepared::render(&query, name).map_err(rpc::Error::Refused)?;
         let reader = match query.token.as_str() {
             // A client's agent is not told the token either.
-            "" | HIDDEN_SECRET => Reader::Dns,
+            "" | HIDDEN_SECRET => self.reader.clone(),
             secret => Reader::Token(Secret(secret.to_owned())),
         };
         let (mut instances, mut is_filtered) = self.matching_instances(&reader, &query).await?;
@@ -351,9 +389,9 @@ impl<A: Api> Lookup<A> {
         self.api.is_unchanged(&basis.query, &options, basis.index)
     }
 
-    /// Reads with the DNS token, see [`Lookup::read_as`].
+    /// Reads with the permissions of this lookup, see [`Lookup::read_as`].
     async fn read(&self, query: Query) -> Result<Reply, rpc::Error> {
-        self.read_as(Reader::Dns, query).await
+        self.read_as(self.reader.clone(), query).await
     }
 
     /// Reads the local state, unless it is staler than the settings allow.

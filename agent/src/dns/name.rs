@@ -37,6 +37,8 @@ pub(super) enum NameTarget {
     Connect(String),
     /// Healthy ingress gateways for a service.
     Ingress(String),
+    /// Healthy API gateways with a route to a service.
+    ApiGateway(String),
     /// The virtual address of a service.
     Virtual(String),
     /// A prepared query, by name or id.
@@ -107,6 +109,7 @@ impl Domains {
                 "query" => query(parts),
                 "connect" => single_service(parts, NameTarget::Connect),
                 "ingress" => single_service(parts, NameTarget::Ingress),
+                "api-gateway" => single_service(parts, NameTarget::ApiGateway),
                 "virtual" => single_service(parts, NameTarget::Virtual),
                 // With SRV, `service` may be omitted: _web._tcp.consul.
                 label if kind == RecordType::SRV && label.starts_with('_') => {

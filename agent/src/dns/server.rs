@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::Api;
 use super::alias;
 use super::answer::{Basis, Content};
 use super::cache::{AnswerCache, CachedAnswer, QUESTION_MAX, ShuffledAnswer};
@@ -22,10 +21,12 @@ use super::lookup::Lookup;
 use super::name::{Domains, ParsedName};
 use super::recursor::Recursors;
 use super::size::{DATAGRAM_MAX, Limits, encode, head, refuse};
+use super::{Api, Reader};
 use crate::config::{Config, Dns};
 use crate::connection_limit::{LimitedListener, Protocol};
 use crate::metrics::{Metrics, Timer};
 use agent_env::{BoxStream, Datagrams, Env, Listener, Net};
+use agent_types::Secret;
 
 /// Maximum number of UDP queries that wait for another server or a recursor. Further ones are dropped, and clients
 /// retry them.
@@ -93,7 +94,7 @@ pub async fn bind(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Bound, Bind
 
 /// The transport of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Transport {
+pub(crate) enum Transport {
     Udp,
     Tcp,
 }
@@ -159,6 +160,7 @@ impl<A: Api> Server<A> {
             recursors: Recursors::new(env.clone(), dns.clone()),
             lookup: Lookup {
                 api,
+                reader: Reader::Dns,
                 env,
                 settings: dns,
                 translate_wan_addrs,
@@ -371,8 +373,30 @@ impl<A: Api> Server<A> {
     }
 
     /// Responds to an encoded query from an address; `None` if there must be no response.
-    pub(super) async fn respond(
+    pub(crate) fn respond<'a>(
+        &'a self,
+        packet: &'a [u8],
+        over: Transport,
+        from: IpAddr,
+    ) -> impl Future<Output = Option<Vec<u8>>> + 'a {
+        self.respond_from(&self.lookup, packet, over, from)
+    }
+
+    /// As [`Server::respond`], with the permissions of this token instead of the DNS token's.
+    pub(crate) async fn respond_with_token(
         &self,
+        secret: Secret,
+        packet: &[u8],
+        over: Transport,
+        from: IpAddr,
+    ) -> Option<Vec<u8>> {
+        let lookup = self.lookup.with_token(secret);
+        self.respond_from(&lookup, packet, over, from).await
+    }
+
+    async fn respond_from(
+        &self,
+        lookup: &Lookup<A>,
         packet: &[u8],
         over: Transport,
         from: IpAddr,
@@ -391,13 +415,16 @@ impl<A: Api> Server<A> {
             ParsedName::Reverse(_) => &self.timers[1],
             _ => &self.timers[0],
         };
-        let answer = self.answer(&request, parsed, packet, over, from).await;
+        let answer = self
+            .answer(lookup, &request, parsed, packet, over, from)
+            .await;
         timer.record(started.elapsed());
         answer
     }
 
     async fn answer(
         &self,
+        lookup: &Lookup<A>,
         request: &Message,
         parsed: ParsedName,
         packet: &[u8],
@@ -413,11 +440,11 @@ impl<A: Api> Server<A> {
         let looked_up = match parsed {
             ParsedName::InDomain(target, domain) => {
                 depends_on_client = target.depends_on_client();
-                let found = self.lookup.look_up(target, question, &domain, client);
+                let found = lookup.look_up(target, question, &domain, client);
                 let content = found.await;
                 content.map(Some)
             }
-            ParsedName::Reverse(ip) => self.lookup.reverse(ip, question).await,
+            ParsedName::Reverse(ip) => lookup.reverse(ip, question).await,
             ParsedName::External => Ok(None),
         };
         let content = match looked_up {
@@ -426,8 +453,7 @@ impl<A: Api> Server<A> {
                 let kind = question.query_type();
                 if alias::has_aliases(&content, kind) {
                     // Boxed, to keep the future of an immediate answer small.
-                    let follow =
-                        alias::follow(&self.lookup, &self.recursors, &mut content, kind, client);
+                    let follow = alias::follow(lookup, &self.recursors, &mut content, kind, client);
                     Box::pin(follow).await;
                 }
                 content
@@ -458,6 +484,7 @@ impl<A: Api> Server<A> {
         limits.report_truncation = settings.enable_truncate;
         limits.compress = !settings.disable_compression;
         if let (Transport::Udp, Some(basis)) = (over, &content.basis)
+            && lookup.reader == Reader::Dns
             && let Some(shuffled) = ShuffledAnswer::of(&head, &content, limits)
         {
             self.cache_answer(request, packet, basis.clone(), shuffled);

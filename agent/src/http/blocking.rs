@@ -19,7 +19,9 @@ use agent_types::duration;
 mod headers;
 
 use headers::has_effective;
-pub(super) use headers::{BodyMeta, Headers, effective, set_leader_headers};
+pub(super) use headers::{
+    BodyMeta, FILTERED_BY_ACLS, Headers, INDEX, effective, set_leader_headers,
+};
 
 /// How a request reads, by its parameters and the agent's settings.
 pub(super) struct Read {
@@ -312,10 +314,7 @@ pub(super) fn wait(
     params: &Params,
     always: bool,
 ) -> Result<(u64, Duration), Error> {
-    let requested = match params.non_empty("wait") {
-        None => Duration::ZERO,
-        Some(text) => duration::parse(text).map_err(|_| Error::bad_request("Invalid wait time"))?,
-    };
+    let wait = requested_wait(settings, params)?;
     let min_index = match params.non_empty("index") {
         None => 0,
         Some(text) => {
@@ -325,14 +324,21 @@ pub(super) fn wait(
     if min_index == 0 && !always {
         return Ok((0, Duration::ZERO));
     }
-    let wait = if requested.is_zero() {
-        settings.default_query_time
-    } else {
-        requested.min(settings.max_query_time)
-    };
     // Jitter: queries that started together should not time out together.
     let bound = u64::try_from(wait.as_micros() / JITTER_FRACTION).unwrap_or(u64::MAX);
     Ok((min_index, wait + Duration::from_micros(random.below(bound))))
+}
+
+/// The longest time of a blocking query, without jitter.
+pub(super) fn requested_wait(settings: &Settings, params: &Params) -> Result<Duration, Error> {
+    let requested = match params.non_empty("wait") {
+        None => Duration::ZERO,
+        Some(text) => duration::parse(text).map_err(|_| Error::bad_request("Invalid wait time"))?,
+    };
+    Ok(match requested.is_zero() {
+        true => settings.default_query_time,
+        false => requested.min(settings.max_query_time),
+    })
 }
 
 /// A blocking query may exceed its time limit by up to one part in this many. Consul's value.

@@ -11,10 +11,12 @@ use flate2::Crc;
 use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::compact_json;
 use super::response::{self, Body, Response};
 use super::result_filter::ResultFilter;
 use super::server::gzip;
 use super::sharing::{Memory, Question};
+use agent_state::{PREFETCH_ROWS, SMALL_ROWS_MAX};
 
 /// Size at which a piece ends. A list of one piece is sent as a whole, with its length.
 const PIECE_BYTES: usize = 128 << 10;
@@ -68,8 +70,7 @@ impl Elements<'_> {
             self.bytes
                 .extend_from_slice(&alone["[".len()..alone.len() - "\n]\n".len()]);
         } else {
-            let written = serde_json::to_writer(&mut self.bytes, element);
-            written.expect("every value of this API has a JSON form");
+            compact_json::append(&mut self.bytes, element);
         }
     }
 }
@@ -81,6 +82,7 @@ trait Rows: Send + Sync {
 
 struct RowsOf<T, F> {
     rows: Vec<T>,
+    prefetch: fn(&[T]),
     show: F,
     filter: ResultFilter,
     pretty: bool,
@@ -102,6 +104,9 @@ impl<T: Send + Sync, F: Fn(&T, &mut Elements<'_>) + Send + Sync> Rows for RowsOf
         elements.bytes.extend((first == 0).then_some(b'['));
         let mut next = first;
         while next < self.rows.len() && elements.bytes.len() < PIECE_BYTES {
+            if self.rows.len() > SMALL_ROWS_MAX && next.is_multiple_of(PREFETCH_ROWS) {
+                (self.prefetch)(&self.rows[next..self.rows.len().min(next + PREFETCH_ROWS)]);
+            }
             (self.show)(&self.rows[next], &mut elements);
             next += 1;
         }
@@ -121,9 +126,10 @@ impl<T: Send + Sync, F: Fn(&T, &mut Elements<'_>) + Send + Sync> Rows for RowsOf
     }
 }
 
-/// A response with an array. `show` adds the element of a row.
+/// A response with an array. `show` adds the element of a row, and `prefetch` loads the rows that it gets next.
 pub(super) fn json<T: Send + Sync + 'static>(
     rows: Vec<T>,
+    prefetch: fn(&[T]),
     show: impl Fn(&T, &mut Elements<'_>) + Send + Sync + 'static,
     filter: ResultFilter,
     pretty: bool,
@@ -131,6 +137,7 @@ pub(super) fn json<T: Send + Sync + 'static>(
 ) -> Response {
     let rows = RowsOf {
         rows,
+        prefetch,
         show,
         filter,
         pretty,
@@ -207,6 +214,7 @@ mod tests {
             let whole = response::encode(&rows, pretty);
             let listed = json(
                 rows,
+                |_| {},
                 |row, out| out.push(row),
                 ResultFilter::default(),
                 pretty,
@@ -230,6 +238,7 @@ mod tests {
         let rows = vec!["x".repeat(PIECE_BYTES); 3];
         let Body::List(list) = json(
             rows,
+            |_| {},
             show,
             ResultFilter::default(),
             false,

@@ -8,11 +8,12 @@ use super::blocking::{Headers, Read};
 use super::error::Error;
 use super::request::Params;
 use super::response::{self, Body, Response};
+use super::result_filter::ResultFilter;
 use super::server::ResponseFuture;
 use super::sharing::{Question, SharedBody};
 use super::{Api, Server};
 use crate::node::Found;
-use agent_state::{Answer, Query};
+use agent_state::{Answer, Query, Store};
 
 /// Length of `?filter=` from which it may take long even for few rows.
 const SHORT_FILTER_BYTES_MAX: usize = 1024;
@@ -20,6 +21,26 @@ const SHORT_FILTER_BYTES_MAX: usize = 1024;
 /// A function that turns the answer to a read into a response. `T` is what the endpoint kept for it.
 pub(super) type Render<'s, A, T> =
     fn(&'s Server<A>, Params, T, Answer, Headers) -> ResponseFuture<'s>;
+
+/// What an endpoint keeps for its [`Render`] function.
+pub(super) trait Kept: Send {
+    /// The response, for a token that may read the whole catalog of this server. `None` if the endpoint needs the
+    /// [`Answer`], which has a copy of, or a counted reference to, each row that it reads.
+    fn render_from_catalog<A: Api>(
+        &self,
+        _: &Server<A>,
+        _: &Params,
+        _: &Store,
+    ) -> Option<Response> {
+        None
+    }
+}
+
+impl Kept for () {}
+impl Kept for bool {}
+impl Kept for String {}
+impl Kept for ResultFilter {}
+impl<T: Send> Kept for (ResultFilter, T) {}
 
 /// Tells apart the responses that endpoints make of the same query.
 #[derive(Clone, Copy)]
@@ -40,7 +61,7 @@ pub(super) enum Shape {
 /// holds little more than the query, the parameters and that value. What rendering needs is allocated afterwards.
 ///
 /// `shared_as` is for a response that follows from the answer and the parameters alone, so that requests can share it.
-pub(super) fn read_and_render<'s, A: Api, T: Send + 's>(
+pub(super) fn read_and_render<'s, A: Api, T: Kept + 's>(
     server: &'s Server<A>,
     params: Params,
     query: Result<(Query, T), Error>,
@@ -103,7 +124,7 @@ struct Request<'s, A> {
 }
 
 impl<'s, A: Api> Request<'s, A> {
-    async fn respond<T>(
+    async fn respond<T: Kept>(
         self,
         found: Found,
         with: T,
@@ -142,17 +163,20 @@ impl<'s, A: Api> Request<'s, A> {
             memory = Some(server.memory().reserve(found.bytes(&query)).await);
             agent_env::move_to_pool().await;
         }
-        let reply = found.reply_here(&query);
-        let is_filtered = reply.filtered;
-        let answer = super::blocking::translated(server, reply.answer);
-        let response = render(
-            server,
-            params,
-            with,
-            answer,
-            headers.filtered(server, is_filtered),
-        )
-        .await?;
+        let catalog = found.whole_catalog();
+        let direct = catalog.and_then(|store| with.render_from_catalog(server, &params, store));
+        let (response, is_filtered) = match direct {
+            Some(response) => (headers.filtered(server, false).add_to(response), false),
+            None => {
+                let reply = found.reply_here(&query);
+                let answer = super::blocking::translated(server, reply.answer);
+                let headers = headers.filtered(server, reply.filtered);
+                (
+                    render(server, params, with, answer, headers).await?,
+                    reply.filtered,
+                )
+            }
+        };
         if let (Some(place), true) = (&mut place, response.status.is_success()) {
             **place = SharedBody::of(&response.body, is_filtered, server.memory());
         }

@@ -100,6 +100,17 @@ impl Request {
         })
     }
 
+    /// A copy of a request whose body is not needed.
+    pub(super) fn without_body(&self) -> Self {
+        Self {
+            method: self.method.clone(),
+            path: self.path.clone(),
+            params: self.params.clone(),
+            token: self.token.clone(),
+            http1: None,
+        }
+    }
+
     /// Reads the body, of at most `limit` bytes. `setting` allows larger ones, if one does. Empty if it was read before.
     ///
     /// # Errors
@@ -148,7 +159,7 @@ impl Request {
 /// The parameters of a query string, in their order.
 ///
 /// Stored in two allocations, because ten thousand blocking queries hold theirs while they wait.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Params {
     /// The names and values, concatenated.
     text: Box<str>,

@@ -46,6 +46,11 @@ impl Response {
         }
     }
 
+    pub(super) fn header(&self, name: &str) -> Option<&Value> {
+        let (_, value) = self.headers.iter().find(|(other, _)| *other == name)?;
+        Some(value)
+    }
+
     /// Sets a header, and replaces one of the same name.
     pub(super) fn set(&mut self, name: &'static str, value: Value) {
         match self.headers.iter_mut().find(|(other, _)| *other == name) {

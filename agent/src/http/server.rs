@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::compact_json;
 use super::endpoints::kv;
 use super::endpoints::ui::services::SummaryCache;
 use super::error::{Error, wrong_method};
@@ -27,11 +28,13 @@ use crate::node;
 use agent_acl::SharedResolvedToken;
 use agent_env::{Env, Listener, Random};
 use agent_state::{Command, Outcome};
+use agent_state::{Prefetch, prefetch};
 use audit::Auditor;
 use authorization::Permission;
 use datacenter::{Destination, destination};
 use http1::{Http1Stream, RequestHead};
 use route::{ENDPOINTS, PathMatch, Route, match_path};
+use unchanged::{Cause, Digests, Routed};
 
 mod audit;
 pub(super) mod authorization;
@@ -45,6 +48,7 @@ pub(super) mod in_process;
 pub(super) mod listen;
 pub(super) mod restrictions;
 pub(super) mod route;
+mod unchanged;
 
 /// Pause after a failed accept. The process is usually out of file descriptors, and an immediate retry would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -93,6 +97,7 @@ struct ServerContext {
     auditor: Option<Arc<Auditor>>,
     seats: ConnectionLimit,
     questions: Questions,
+    digests: Digests,
     memory: Memory,
     summaries: SummaryCache,
     /// Request timers by index in [`ENDPOINTS`], then by index in the endpoint's methods.
@@ -139,6 +144,7 @@ impl<A: Api> Server<A> {
                 shutdown,
                 seats: ConnectionLimit::new(MAX_CONNECTIONS),
                 questions: Questions::default(),
+                digests: Digests::default(),
                 memory: Memory::default(),
                 summaries: SummaryCache::default(),
                 timers,
@@ -339,7 +345,6 @@ impl<A: Api> Server<A> {
         let requested = request.params.non_empty("dc");
         let method = endpoint.methods[by_method];
         let to = destination(self.settings(), endpoint.route, method, requested);
-        let has_token = self.settings().acl || !request.token.0.is_empty();
         let finish = move |answer: Result<Response, Error>| {
             self.context.timers[at][by_method].record(started.elapsed());
             answer.unwrap_or_else(|error| {
@@ -356,20 +361,50 @@ impl<A: Api> Server<A> {
                 error.into()
             })
         };
-        let answer = match (endpoint.route, to) {
-            (route, to) if has_token => self.dispatch_authorized(route, to, method, request, rest),
-            // Without another box: this is the most frequent request.
-            (Route::Kv, None) => {
-                return Either::Left(kv::handle(self, request, rest).map(finish));
-            }
-            (route, None) => self.dispatch(route, request, rest),
-            (route, Some(to)) => self.dispatch_to(to, route, request, rest),
-        };
+        if let Some(cause) = Cause::of(endpoint.route, &request, self.settings().acl) {
+            let routed = Routed {
+                endpoint: at,
+                route: endpoint.route,
+                to,
+                request,
+                rest,
+            };
+            let answer = self.dispatch_until_changed(routed, cause);
+            return Either::Right(Either::Left(answer.map(finish)));
+        }
+        // Without another box: this is the most frequent request.
+        if endpoint.route == Route::Kv && to.is_none() && !self.has_token(&request) {
+            return Either::Left(kv::handle(self, request, rest).map(finish));
+        }
+        let answer = self.dispatch_routed(endpoint.route, to, method, request, rest);
         Either::Right(Either::Left(answer.map(finish)))
     }
 }
 
 impl<A: Api> Server<A> {
+    /// Whether a request has a token, if only the anonymous one.
+    fn has_token(&self, request: &Request) -> bool {
+        self.settings().acl || !request.token.0.is_empty()
+    }
+
+    /// Dispatches a request to its datacenter, with its token's permissions if it has one.
+    fn dispatch_routed(
+        &self,
+        route: Route,
+        to: Option<Destination>,
+        method: &'static str,
+        request: Request,
+        rest: String,
+    ) -> ResponseFuture<'_> {
+        match to {
+            to if self.has_token(&request) => {
+                self.dispatch_authorized(route, to, method, request, rest)
+            }
+            Some(to) => self.dispatch_to(to, route, request, rest),
+            None => self.dispatch(route, request, rest),
+        }
+    }
+
     /// Checks the permission that the route requires, then dispatches the request with its token's permissions.
     pub(super) fn dispatch_authorized(
         &self,
@@ -478,7 +513,46 @@ impl<A: Api> Server<A> {
         rows: Vec<T>,
         show: impl Fn(&T, &mut Elements<'_>) + Send + Sync + 'static,
     ) -> Response {
-        list::json(rows, show, filter, self.is_pretty(params), self.memory())
+        list::json(
+            rows,
+            |_| {},
+            show,
+            filter,
+            self.is_pretty(params),
+            self.memory(),
+        )
+    }
+
+    /// As [`Server::list`], for rows of the catalog.
+    pub(super) fn catalog_list<T: Prefetch + Send + Sync + 'static>(
+        &self,
+        params: &Params,
+        filter: ResultFilter,
+        rows: Vec<T>,
+        show: impl Fn(&T, &mut Elements<'_>) + Send + Sync + 'static,
+    ) -> Response {
+        list::json(
+            rows,
+            prefetch,
+            show,
+            filter,
+            self.is_pretty(params),
+            self.memory(),
+        )
+    }
+
+    /// As [`Server::json`], but faster, and with more code for each type.
+    pub(super) fn compact_json<T: Serialize + ?Sized>(
+        &self,
+        params: &Params,
+        value: &T,
+    ) -> Response {
+        if self.is_pretty(params) {
+            return response::json(value, true);
+        }
+        let mut bytes = Vec::with_capacity(512);
+        compact_json::append(&mut bytes, value);
+        response::with_json(response::Body::Whole(bytes.into()))
     }
 
     pub(super) fn questions(&self) -> &Questions {

@@ -54,6 +54,14 @@ pub struct Settings {
     pub acl: bool,
     /// The ACL default policy, for requests that no rule matches: `allow` or `deny`. Default allow.
     pub default_policy: &'static str,
+    /// Whether services may connect where no intention matches. Default true.
+    pub intentions_allow_by_default: bool,
+    /// Whether that follows from `default_intention_policy`, and not from the ACL default policy. Default false.
+    pub has_intention_policy: bool,
+    /// Port of gRPC without TLS. Default none.
+    pub grpc_port: Option<u16>,
+    /// Port of gRPC with TLS. Default none.
+    pub grpc_tls_port: Option<u16>,
     /// Domains of DNS names, each with a final dot.
     pub dns_domains: Vec<String>,
     /// Networks from which writes are allowed; empty for all.
@@ -108,10 +116,11 @@ impl Settings {
             http_max_conns_per_client: config.limits.http_max_conns_per_client,
             connect: config.connect.enabled,
             acl: config.acl.enabled,
-            default_policy: match config.acl.default_policy {
-                DefaultPolicy::Allow => "allow",
-                DefaultPolicy::Deny => "deny",
-            },
+            default_policy: policy_name(config.acl.default_policy),
+            intentions_allow_by_default: config.intentions_allow_by_default(),
+            has_intention_policy: config.default_intention_policy.is_some(),
+            grpc_port: config.ports.grpc,
+            grpc_tls_port: config.ports.grpc_tls,
             dns_domains: [config.domain.clone()]
                 .into_iter()
                 .chain(config.dns.alt_domain.clone())
@@ -130,6 +139,13 @@ impl Settings {
             pretty: config.dev,
             ui: config.ui_config.clone(),
         }
+    }
+}
+
+fn policy_name(policy: DefaultPolicy) -> &'static str {
+    match policy {
+        DefaultPolicy::Allow => "allow",
+        DefaultPolicy::Deny => "deny",
     }
 }
 
@@ -170,12 +186,15 @@ pub(crate) fn debug_config(config: &Config, node_id: Uuid, build: Build) -> Valu
         ("Datacenter", json!(config.datacenter)),
         ("DNSAddrs", json!(dns.collect::<Vec<_>>())),
         ("DNSPort", json!(config.ports.dns.map_or(-1, i32::from))),
+        ("DefaultIntentionPolicy", json!(config.default_intention_policy.map_or("", policy_name))),
         ("DefaultQueryTime", json!(print(config.default_query_time))),
         ("DevMode", json!(config.dev)),
         ("AllowWriteHTTPFrom", json!(config.http_config.allow_write_http_from.iter().map(ToString::to_string).collect::<Vec<_>>())),
         ("DisableKVKeyValidation", json!(config.disable_kv_key_validation)),
         ("DisableRemoteExec", json!(config.disable_remote_exec)),
         ("EnableDebug", json!(config.enable_debug)),
+        ("ExposeMaxPort", json!(config.expose_ports.map_or(-1, |(_, max)| i32::from(max)))),
+        ("ExposeMinPort", json!(config.expose_ports.map_or(-1, |(min, _)| i32::from(min)))),
         ("HTTPBlockEndpoints", json!(config.http_config.block_endpoints)),
         ("HTTPResponseHeaders", json!(config.http_config.response_headers)),
         ("GossipLANGossipInterval", json!(print(config.gossip_lan.gossip_interval))),
@@ -186,9 +205,12 @@ pub(crate) fn debug_config(config: &Config, node_id: Uuid, build: Build) -> Valu
         ("GossipWANProbeInterval", json!(print(config.wan.gossip.probe_interval))),
         ("GossipWANProbeTimeout", json!(print(config.wan.gossip.probe_timeout))),
         ("GossipWANSuspicionMult", json!(config.wan.gossip.suspicion_mult)),
-        // Clients such as Nomad read these ports. There is no gRPC, as if both were disabled.
-        ("GRPCPort", json!(-1)),
-        ("GRPCTLSPort", json!(-1)),
+        ("GRPCAddrs", json!(http(&config.grpc.addresses))),
+        ("GRPCKeepaliveInterval", json!(print(config.grpc.keepalive_interval))),
+        ("GRPCKeepaliveTimeout", json!(print(config.grpc.keepalive_timeout))),
+        ("GRPCPort", json!(config.ports.grpc.map_or(-1, i32::from))),
+        ("GRPCTLSAddrs", json!(http(&config.grpc.tls_addresses))),
+        ("GRPCTLSPort", json!(config.ports.grpc_tls.map_or(-1, i32::from))),
         ("HTTPAddrs", json!(http(&config.http))),
         ("HTTPSAddrs", json!(http(&config.https))),
         ("HTTPSHandshakeTimeout", json!(print(config.tls.https_handshake_timeout))),

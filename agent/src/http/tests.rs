@@ -68,6 +68,7 @@ mod test_response;
 mod topology;
 mod txn;
 mod ui;
+mod unchanged;
 mod unsupported;
 
 use test_response::TestResponse;
@@ -99,6 +100,10 @@ pub(super) fn settings() -> Settings {
         connect: true,
         acl: false,
         default_policy: "allow",
+        intentions_allow_by_default: true,
+        has_intention_policy: false,
+        grpc_port: None,
+        grpc_tls_port: None,
         dns_domains: vec!["consul.".into()],
         allow_write_http_from: vec![],
         block_endpoints: vec![],
@@ -158,6 +163,7 @@ impl FakeNode {
                     scripts_from_api: false,
                     scripts_from_files: false,
                     sidecar_ports: Some((21000, 21255)),
+                    expose_ports: Some((21500, 21755)),
                     tls: None,
                     acl_enabled: false,
                 },
@@ -233,7 +239,7 @@ impl Process for FakeProcess {
         json!({"BindAddr": "127.0.0.1"})
     }
 
-    fn reload(&self) -> Result<(), String> {
+    fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
         Err("agent.json:1:2: unexpected end".into())
     }
 

@@ -108,7 +108,10 @@ pub(super) struct CatalogService<'a> {
 
 impl<'a> CatalogService<'a> {
     pub(super) fn of(entry: &'a ServiceNode) -> Self {
-        let ServiceNode { node, service } = entry;
+        Self::on(&entry.node, &entry.service)
+    }
+
+    pub(super) fn on(node: &'a Node, service: &'a Service) -> Self {
         Self {
             id: NodeId(node.id),
             node: &node.node,
@@ -291,14 +294,14 @@ impl<'a> CheckView<'a> {
 /// An entry of `/v1/health/service/`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct HealthView<'a> {
+pub(crate) struct HealthView<'a> {
     node: &'a Node,
     service: NodeService<'a>,
     checks: Vec<CheckView<'a>>,
 }
 
 impl<'a> HealthView<'a> {
-    pub(super) fn of(entry: &'a ServiceHealth) -> Self {
+    pub(crate) fn of(entry: &'a ServiceHealth) -> Self {
         Self {
             node: &entry.node,
             service: NodeService::of(&entry.service),

@@ -330,11 +330,14 @@ fn service_row(member: &Member) -> Option<Service> {
         ("version", crate::VERSION),
     ]
     .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let grpc_ports = ["grpc_port", "grpc_tls_port"]
+        .into_iter()
+        .filter_map(|name| Some((name.to_owned(), member.tags.get(name)?.to_owned())));
     Some(Service {
         id: CONSUL.to_owned(),
         service: CONSUL.to_owned(),
         port,
-        meta: meta.into(),
+        meta: meta.into_iter().chain(grpc_ports).collect(),
         ..Service::default()
     })
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use agent_state::{Session, Store};
+use agent_state::{Session, SessionTable, Store};
 use agent_types::duration;
 
 /// A session expires after this many TTLs without a renewal. The API promises "not before one TTL", and a renewal on
@@ -29,8 +29,8 @@ struct Timers {
     /// Expired sessions whose deletion is not applied yet. They cannot be renewed, or a renewal could succeed for a
     /// session that is then deleted.
     expired: BTreeSet<Uuid>,
-    /// Index of the session table at the last synchronization.
-    sessions_index: Option<u64>,
+    /// The sessions at the last synchronization.
+    known: SessionTable,
 }
 
 impl SessionTimers {
@@ -112,23 +112,26 @@ impl SessionTimers {
 impl Timers {
     /// Adds timers for new sessions and removes those of deleted ones.
     fn sync_sessions(&mut self, store: &Store, now: Instant) {
-        let index = store.sessions_index();
-        if self.sessions_index.replace(index) == Some(index) {
-            return;
-        }
-        let mut living = BTreeSet::new();
-        for session in store.sessions() {
-            living.insert(session.id);
-            if !self.deadlines.contains_key(&session.id)
-                && !self.expired.contains(&session.id)
-                && let Some(time) = lifetime(session)
-            {
-                self.set(session.id, now + time);
+        let earlier = std::mem::replace(&mut self.known, store.session_table());
+        for (id, session) in store.session_table().changes_since(&earlier) {
+            match session.map(lifetime) {
+                None => self.remove(&id),
+                Some(Some(time))
+                    if !self.deadlines.contains_key(&id) && !self.expired.contains(&id) =>
+                {
+                    self.set(id, now + time);
+                }
+                Some(_) => {}
             }
         }
-        self.expired.retain(|id| living.contains(id));
-        self.deadlines.retain(|id, _| living.contains(id));
-        self.queue.retain(|(_, id)| living.contains(id));
+        self.expired.retain(|id| store.session(id).is_some());
+        // One that was created, renewed and deleted between two synchronizations.
+        while let Some((deadline, id)) = self.queue.first().copied()
+            && deadline <= now
+            && store.session(&id).is_none()
+        {
+            self.remove(&id);
+        }
     }
 
     fn set(&mut self, id: Uuid, deadline: Instant) {
@@ -232,6 +235,33 @@ mod tests {
         // Also before the first synchronization.
         let fresh = fixture.session(2, "10s");
         assert!(fixture.timers.renew(&fresh, fixture.start + 3 * TTL));
+    }
+
+    #[test]
+    fn exactly_the_sessions_that_exist_expire_however_many_have_come_and_gone() {
+        let mut fixture = Fixture::new();
+        let mut living = BTreeSet::new();
+        for step in 0..3000_u128 {
+            let session = fixture.session(step * 7919 % 3001, "10s");
+            fixture.timers.renew(&session, fixture.start);
+            living.insert(session.id);
+            if step % 3 == 0 {
+                let id = Uuid::from_u128(step / 6 * 7919 % 3001);
+                for id in [id, session.id] {
+                    fixture.apply(Command::SessionDestroy { id });
+                    living.remove(&id);
+                }
+            }
+            living.insert(fixture.session(4000 + step * 31 % 3001, "10s").id);
+            if step % 7 == 0 || step == 2999 {
+                assert_eq!(fixture.expired(Duration::ZERO), None);
+            }
+        }
+        while let Some(id) = fixture.expired(2 * TTL) {
+            assert!(living.remove(&id), "{id}");
+            fixture.apply(Command::SessionDestroy { id });
+        }
+        assert_eq!((living.len(), fixture.timers.next()), (0, None));
     }
 
     #[test]

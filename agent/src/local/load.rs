@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::persistence::{self, Persistence};
-use super::register::warn_about_unsupported_settings;
+use super::register::warn_about_name;
 use super::{Error, Local, LocalService, Source};
 use crate::service_definition::{RawDefinition, ServiceDefinition};
 
@@ -152,7 +152,7 @@ impl Local {
             touched.extend(table.drop_missing_from_files(is_defined, is_named, now));
             for service in &services {
                 if !table.has_service(service) {
-                    warn_about_unsupported_settings(service);
+                    warn_about_name(service);
                     touched.extend(service.checks.iter().map(|check| check.id.clone()));
                     touched.extend(table.put_service(service, Source::File, false, now));
                 }

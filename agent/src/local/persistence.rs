@@ -188,6 +188,7 @@ fn failed(kind: &str, id: &str) -> impl FnOnce(io::Error) -> Error {
 }
 
 /// File name for an id: readable, and unique to the id.
+// Not `agent_types::percent`, which writes upper-case hex: stored files must keep their names.
 fn file_name(id: &str) -> String {
     use std::fmt::Write as _;
     let mut name = String::with_capacity(id.len() + 1);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use tokio::time::Instant;
 
 use super::persistence::Persistence;
@@ -47,7 +46,7 @@ impl Local {
     }
 
     fn store_service(&self, definition: &ServiceDefinition, replace: bool) -> Vec<String> {
-        warn_about_unsupported_settings(definition);
+        warn_about_name(definition);
         let now = Instant::now();
         let removed = self
             .table()
@@ -118,26 +117,14 @@ impl Local {
     }
 }
 
-/// Warns about a name that DNS cannot find, and about settings that are stored but have no effect.
-pub(super) fn warn_about_unsupported_settings(definition: &ServiceDefinition) {
+/// Warns about a name that DNS cannot find.
+pub(super) fn warn_about_name(definition: &ServiceDefinition) {
     let name = &definition.service.service;
     let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if name.len() > 63 || !name.chars().all(valid) {
         tracing::warn!(
             target: "agent",
             "Service name will not be discoverable via DNS. Valid names have up to 63 alpha-numerics, dashes and underscores: service={name}"
-        );
-    }
-    let Some(mesh) = &definition.service.mesh else {
-        return;
-    };
-    // The field contains JSON.
-    let proxy: Value = serde_json::from_str(&mesh.proxy).unwrap_or_default();
-    if proxy["Expose"]["Checks"] == true {
-        tracing::warn!(
-            target: "agent",
-            "Proxy.Expose.Checks has no effect on the agent: checks connect to the service itself, not through the proxy: service={}",
-            definition.service.id
         );
     }
 }

@@ -58,8 +58,10 @@ pub(super) async fn check(local: Local, definition: Arc<CheckDefinition>) {
             .tls
             .as_ref()
             .and_then(|tls| tls.for_checks());
+        let rerouted = local.table().rerouted(&definition.id);
+        let current = rerouted.as_ref().unwrap_or(&definition);
         let (status, output) =
-            probe::run(&local.inner.env, &definition, tls.as_ref(), output_max).await;
+            probe::run(&local.inner.env, current, tls.as_ref(), output_max).await;
         drop(permit);
         local.report(&definition.id, status, &output);
         tokio::time::sleep(definition.interval).await;

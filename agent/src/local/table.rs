@@ -1,5 +1,6 @@
 //! The agent's services and checks with their state, which the catalog follows. Pure: callers pass the time.
 
+mod exposed;
 mod results;
 mod sync;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 use crate::service_definition::{CheckDefinition, Kind, ServiceDefinition, sidecar_id};
 use agent_state::{CONSUL_VIRTUAL, Check, Service, ServiceAddress};
 use agent_types::Secret;
+use exposed::{ExposeConfig, Exposure};
 
 /// Id of the check that represents the node's maintenance mode.
 pub const NODE_MAINTENANCE: &str = "_node_maintenance";
@@ -48,6 +50,8 @@ pub struct LocalService {
     has_new_tags: bool,
     /// The token from its definition; may be empty.
     pub(super) token: Secret,
+    /// For the proxy of a service instance, whether it exposes that instance's checks.
+    expose: Option<ExposeConfig>,
     pub(super) in_sync: bool,
 }
 
@@ -61,6 +65,7 @@ pub struct LocalCheck {
     /// The origin of its definition.
     pub source: Source,
     pub(super) in_sync: bool,
+    exposure: Exposure,
     /// When a changed output is written at the latest.
     output_due: Option<Instant>,
     /// When the TTL expires.
@@ -84,6 +89,8 @@ pub(super) struct TableSettings {
     pub(super) update_interval: Duration,
     /// Whether writes to the catalog need a token.
     pub(super) acl_enabled: bool,
+    /// First and last port for exposed checks.
+    pub(super) expose_ports: Option<(u16, u16)>,
 }
 
 /// All services and checks of this agent.
@@ -143,6 +150,7 @@ impl Table {
             defined_tags: tags.clone(),
             has_new_tags,
             token: definition.token.clone(),
+            expose: ExposeConfig::of(row, old.and_then(|old| old.expose.as_ref())),
             in_sync,
         };
         self.services.insert(row.id.clone(), own);
@@ -162,6 +170,7 @@ impl Table {
         }
         self.copy_to_checks(row);
         self.refresh_aliases(now);
+        self.refresh_exposed_checks();
         removed
     }
 
@@ -229,6 +238,7 @@ impl Table {
         let old = self.checks.get(&id);
         if let Some(old) = old {
             (row.status, row.output) = (old.row.status, old.row.output.clone());
+            row.exposed_port = old.row.exposed_port;
         }
         let in_sync = old.is_some_and(|old| {
             old.in_sync && *old.row == row && old.definition.token == definition.token
@@ -247,6 +257,7 @@ impl Table {
             definition,
             source,
             in_sync,
+            exposure: old.map(|old| old.exposure.clone()).unwrap_or_default(),
             output_due,
             expires,
             critical_since: None,
@@ -255,6 +266,7 @@ impl Table {
         };
         self.checks.insert(id, own);
         self.refresh_aliases(now);
+        self.refresh_exposed_checks();
     }
 
     /// Removes a service with its checks, and returns the ids of the checks. `None` if the service does not exist.
@@ -268,6 +280,7 @@ impl Table {
         // The catalog removes a service's checks with it.
         self.removed_services.insert(id.to_owned(), token);
         self.refresh_aliases(now);
+        self.refresh_exposed_checks();
         Some(checks)
     }
 
@@ -293,6 +306,7 @@ impl Table {
         let token = self.token_of_check(&removed);
         self.removed_checks.insert(id.to_owned(), token);
         self.refresh_aliases(now);
+        self.refresh_exposed_checks();
         true
     }
 

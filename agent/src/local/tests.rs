@@ -45,6 +45,7 @@ impl TestAgent {
             scripts_from_api: false,
             scripts_from_files: true,
             sidecar_ports: Some((21000, 21255)),
+            expose_ports: Some((21500, 21755)),
             tls: None,
             acl_enabled: false,
         };

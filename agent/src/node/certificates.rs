@@ -3,3 +3,5 @@
 pub(super) mod certify;
 pub(super) mod leaf;
 pub(super) mod own_certificate;
+
+pub(crate) use leaf::LeafWatch;

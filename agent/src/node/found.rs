@@ -109,8 +109,16 @@ impl Found {
     /// About how much memory the answer takes at most.
     pub fn bytes(&self, query: &Query) -> usize {
         match &self.source {
-            Source::State(store, _) => store.rows(query) * STATE_ROW_BYTES,
-            Source::Reply(reply) => reply.answer.rows() * REPLY_ROW_BYTES,
+            Source::State(..) => self.rows(query) * STATE_ROW_BYTES,
+            Source::Reply(_) => self.rows(query) * REPLY_ROW_BYTES,
+        }
+    }
+
+    /// About how many rows the answer has at most.
+    pub fn rows(&self, query: &Query) -> usize {
+        match &self.source {
+            Source::State(store, _) => store.rows(query),
+            Source::Reply(reply) => reply.answer.rows(),
         }
     }
 

@@ -5,6 +5,7 @@ mod names;
 mod operations;
 mod rate_limit_entries;
 pub(super) mod rates;
+mod reply_memory;
 pub(super) mod request_limit;
 mod source_rates;
 
@@ -12,3 +13,4 @@ use bucket::Bucket;
 use names::operation_name;
 use operations::Kind;
 pub(super) use operations::Operation;
+pub(crate) use reply_memory::{ReplyMemory, ReplyShare};

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::Node;
 use super::certificates::certify::CertificateRequests;
+use super::limits::ReplyShare;
 use crate::connection_limit::{ConnectionLimit, HandshakeSlot, ServerPort};
 use crate::leader::peers::server_addr;
 use crate::rpc::{Request, Response};
@@ -137,10 +138,14 @@ impl Handler for Calls {
             }
             Ok(request) if request.is_read_of_many() => {
                 let calls = self.clone();
-                let answer = async move { calls.answer(request, deadline).await.map(encode_read) };
+                let answer = async move {
+                    let share = ReplyShare::default();
+                    let response = calls.answer(request, deadline, &share).await?;
+                    Some(share.attach(encode_read(response)))
+                };
                 return Ok(self.node.env().threads.spread(answer).await);
             }
-            Ok(request) => match self.answer(request, deadline).await {
+            Ok(request) => match self.answer(request, deadline, &ReplyShare::default()).await {
                 Some(answered) => answered,
                 None => return Ok(None),
             },
@@ -186,7 +191,12 @@ impl Calls {
     }
 
     /// The response; `None` after the deadline, when the sender has given up.
-    async fn answer(&self, request: Request, deadline: Instant) -> Option<Response> {
+    async fn answer(
+        &self,
+        request: Request,
+        deadline: Instant,
+        share: &ReplyShare,
+    ) -> Option<Response> {
         let inner = &self.node.inner;
         if let Err(refused) = self.node.check_rate_limit_of(self.from, &request) {
             return Some(Response(Err(refused)));
@@ -201,7 +211,7 @@ impl Calls {
             return Some(Response(Err(super::Error::Busy)));
         };
         // What has been proposed by the deadline may still be committed.
-        let answer = self.node.answer(request, deadline);
+        let answer = self.node.answer(request, deadline, share);
         tokio::time::timeout_at(deadline, answer).await.ok()
     }
 }

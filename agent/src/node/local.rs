@@ -27,6 +27,7 @@ pub(super) fn settings(config: &Config, id: Uuid, tls: Arc<Tls>) -> Settings {
         scripts_from_api: checks.enable_script_checks,
         scripts_from_files: checks.enable_script_checks || checks.enable_local_script_checks,
         sidecar_ports: config.ports.sidecar,
+        expose_ports: config.expose_ports,
         acl_enabled: config.acl.enabled,
         tls: Some(tls),
     }

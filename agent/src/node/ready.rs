@@ -46,6 +46,9 @@ fn server_not_ready(server: &Server) -> Option<String> {
     if status.leader.is_none() {
         return Some(NO_LEADER.to_owned());
     }
+    if server.consensus.leader_has_lost_quorum() {
+        return Some("the leader has no contact with a quorum".to_owned());
+    }
     if !server.consensus.has_active_leader() {
         let lost = if status.is_leader() {
             "a quorum"
@@ -53,9 +56,6 @@ fn server_not_ready(server: &Server) -> Option<String> {
             "the leader"
         };
         return Some(format!("no contact with {lost}"));
-    }
-    if server.consensus.leader_has_lost_quorum() {
-        return Some("the leader has no contact with a quorum".to_owned());
     }
     let committed = status.cluster_commit_index.max(status.commit_index);
     behind(

@@ -361,6 +361,7 @@ fn open_server(
         let shared = Arc::new(SharedStore::new(Store::default()));
         let authorizer = super::access::Authorizer::new(&config, &env);
         let acl_duty = AclDuty::new(&config.acl, config.acl_replication());
+        let threads = env.threads.clone();
         let started = start_raft(env, config, addresses, protocol, shared.clone());
         let (bound, consensus) = started.await?;
         let service = consensus.service().clone();
@@ -374,6 +375,8 @@ fn open_server(
             stability: Arc::default(),
             csr_limit: crate::ca::CsrLimit::default(),
             in_flight: Arc::default(),
+            reply_memory: super::limits::ReplyMemory::default(),
+            threads,
             held_snapshots: Default::default(),
             authorizer,
             acl_duty,
@@ -542,6 +545,12 @@ fn tags(config: &Config, node_id: Uuid) -> Tags {
     }
     put("role", "consul".to_owned());
     put("port", config.ports.server.to_string());
+    if let Some(port) = config.ports.grpc {
+        put("grpc_port", port.to_string());
+    }
+    if let Some(port) = config.ports.grpc_tls {
+        put("grpc_tls_port", port.to_string());
+    }
     put("raft_vsn", "3".to_owned());
     for feature in &FEATURES {
         put(feature.tag, "1".to_owned());

@@ -410,7 +410,8 @@ async fn futures_of_frequent_requests_are_small() {
     let proposed = size_of_val(&a.propose(command));
     assert!(proposed <= 768, "{proposed} bytes");
     let deadline = tokio::time::Instant::now() + HANG;
-    let answered = size_of_val(&a.answer(crate::rpc::Request::Peers, deadline));
+    let answered =
+        size_of_val(&a.answer(crate::rpc::Request::Peers, deadline, &Default::default()));
     assert!(answered <= 768, "{answered} bytes");
     a.shutdown().await;
 }
@@ -428,7 +429,7 @@ async fn other_datacenters_can_send_only_client_requests() {
             request: Box::new(request),
         };
         let deadline = tokio::time::Instant::now() + HANG;
-        let Response(answer) = a.answer(request, deadline).await;
+        let Response(answer) = a.answer(request, deadline, &Default::default()).await;
         answer.map(drop)
     };
     assert_eq!(ask("dc1", true, Request::Peers).await, Ok(()));

@@ -81,7 +81,7 @@ pub struct ClusterHealth {
 pub struct ServerStatus {
     /// Consul node id.
     pub id: Uuid,
-    /// Whether it leads a quorum, or hears from a leader.
+    /// Whether it leads a quorum, or hears from a leader that does.
     pub has_leader: bool,
     /// Term of its last log entry.
     pub last_term: u64,

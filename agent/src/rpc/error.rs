@@ -60,6 +60,13 @@ pub enum Error {
     CallRateExceeded,
 }
 
+impl Error {
+    /// Whether the token does not exist, or has expired.
+    pub fn is_unknown_token(&self) -> bool {
+        matches!(self, Self::Denied(why) if !why.starts_with("Permission denied") && why.contains("ACL not found"))
+    }
+}
+
 fn no_room(reason: &str) -> String {
     match Shortage::parse_reason(reason) {
         (Shortage::DiskSpace, why) => format!("no room on the leader's disk: {why}"),

@@ -28,7 +28,7 @@ pub struct CertificateFile {
 /// read, which prevent the start of the agent.
 pub fn certificate_files(tls: &config::Tls) -> Vec<CertificateFile> {
     let mut found: Vec<CertificateFile> = Vec::new();
-    for interface in [&tls.rpc, &tls.https] {
+    for interface in tls.interfaces() {
         let Some(path) = &interface.cert_file else {
             continue;
         };

@@ -1,4 +1,4 @@
-//! The TLS listener of the HTTPS API.
+//! The TLS listener of the HTTPS API and of gRPC.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,9 +10,10 @@ use futures::stream::FuturesUnordered;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
 
-use super::Tls;
 use super::peeked::{PeekedStream, is_handshake};
+use super::{ActiveConfig, Tls};
 use agent_env::{BoxStream, Listener, Threads};
 
 /// Maximum number of concurrent handshakes on one address; further connections are not accepted until one ends.
@@ -29,25 +30,37 @@ pub struct Https {
     listener: Box<dyn Listener>,
     tls: Arc<Tls>,
     threads: Threads,
+    /// Selects the configuration of this port.
+    select: fn(&ActiveConfig) -> Option<Arc<ServerConfig>>,
     handshakes: FuturesUnordered<BoxFuture<'static, HandshakeResult>>,
 }
 
 impl Https {
-    /// Wraps a listener.
+    /// Wraps a listener of the HTTPS API.
     pub fn new(listener: Box<dyn Listener>, tls: Arc<Tls>, threads: Threads) -> Self {
         Self {
             listener,
             tls,
             threads,
+            select: |active| active.https.clone(),
             handshakes: FuturesUnordered::new(),
+        }
+    }
+
+    /// Wraps a listener of gRPC.
+    pub fn for_grpc(listener: Box<dyn Listener>, tls: Arc<Tls>, threads: Threads) -> Self {
+        Self {
+            select: |active| active.grpc.clone(),
+            ..Self::new(listener, tls, threads)
         }
     }
 
     fn start_handshake(&self, stream: BoxStream, from: SocketAddr) {
         let active = self.tls.active.load_full();
         let limit = active.settings.https_handshake_timeout;
+        let config = (self.select)(&active);
         let handshake = async move {
-            let Some(config) = active.https.clone() else {
+            let Some(config) = config else {
                 return Err(io::Error::other("there is no certificate"));
             };
             let mut stream = PeekedStream::peek(stream).await?;

@@ -71,6 +71,18 @@ pub(super) fn incoming(
     Ok(Some(Incoming { config, verifier }))
 }
 
+/// Like [`incoming`], and negotiates HTTP/2, without which gRPC clients close the connection.
+pub(super) fn grpc(
+    tls: &TlsInterface,
+    own: Option<&Arc<OwnCertificate>>,
+) -> Result<Option<Arc<ServerConfig>>, Error> {
+    Ok(incoming(tls, own, None)?.map(|incoming| {
+        let mut config = Arc::unwrap_or_clone(incoming.config);
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        Arc::new(config)
+    }))
+}
+
 /// The certificate to present to servers.
 pub(super) enum ClientCertificate<'a> {
     /// The one from files, if configured.

@@ -4,6 +4,7 @@
 //! (`entries/kinds.rs`), in CamelCase or snake_case, then sets defaults and validates it (`entries/validation.rs`).
 //! `entries/consistency.rs` checks it against other entries when it is applied.
 
+pub mod binding;
 pub mod central_config;
 pub mod chain;
 pub mod consistency;
@@ -145,6 +146,10 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
         false => kind.only.to_owned(),
     };
     validation::fill_in(kind.name, &mut fields);
+    if binding::status::has_status(kind.name) {
+        // Programs write back what they have read.
+        fields.insert("Status".to_owned(), serde_json::json!({"Conditions": null}));
+    }
     if kind.name == intentions::KIND {
         validation::rank(&name, &mut fields);
     }
@@ -225,7 +230,7 @@ pub fn show_whole(entry: &ConfigEntry) -> Value {
 }
 
 /// The entry in Consul's JSON, without indexes.
-pub(crate) fn body(entry: &ConfigEntry) -> Value {
+pub fn body(entry: &ConfigEntry) -> Value {
     // This module wrote the JSON, but perhaps in another version.
     serde_json::from_str(&entry.json).unwrap_or(Value::Null)
 }

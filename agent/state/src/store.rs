@@ -55,8 +55,8 @@ pub use autopilot::Autopilot;
 pub use ca::{CaCommand, CaConfig, CaRoot, CaRoots, HIDDEN};
 pub use canonical::{ACL_TABLE, CANONICAL_VERSION};
 pub use catalog::{
-    Check, CheckStatus, Mesh, Node, NodeInfo, SERF_HEALTH, Service, ServiceAddress, ServiceHealth,
-    ServiceNode, ServicesOfNode, SmallMap, Weights,
+    Check, CheckStatus, Mesh, Node, NodeInfo, PREFETCH_ROWS, Prefetch, SERF_HEALTH, Service,
+    ServiceAddress, ServiceHealth, ServiceNode, ServicesOfNode, SmallMap, Weights, prefetch,
 };
 pub use clone::CloneOrigin;
 pub use command::{
@@ -74,9 +74,9 @@ pub use mesh_topology::{GatewayBackend, GraphAnswer, GraphQuery, ServiceTopology
 pub use prepared::{
     PreparedQuery, PreparedQueryCommand, QueryDns, QueryFailover, QueryService, QueryTemplate,
 };
-pub use query::{Answer, Mergeable, Query};
+pub use query::{Answer, Mergeable, Query, ServiceGroup};
 pub use restore::{RESTORE_PART_BYTES, RestoreCommand};
-pub use session::{Behavior, ServiceCheck, Session};
+pub use session::{Behavior, ServiceCheck, Session, SessionTable};
 pub use txn::{CatalogVerb, KvRead, TXN_RESULT_BYTES_MAX, TxnError, TxnOp, TxnResult};
 pub use virtual_ips::{CONSUL_VIRTUAL, VirtualIp, VirtualIpCommand};
 pub use watch::{Changes, Ticket, WaitLists};
@@ -299,19 +299,14 @@ impl Store {
         saved
     }
 
-    /// Every session, ordered by id.
-    pub fn sessions(&self) -> impl Iterator<Item = &Session> {
-        self.tables.sessions.rows.values().map(|session| &**session)
+    /// Every session.
+    pub fn session_table(&self) -> SessionTable {
+        SessionTable(self.tables.sessions.rows.clone())
     }
 
     /// Finds a session.
     pub fn session(&self, id: &Uuid) -> Option<Arc<Session>> {
         self.tables.sessions.rows.get(id).cloned()
-    }
-
-    /// Index of the last created or ended session.
-    pub fn sessions_index(&self) -> u64 {
-        self.tables.sessions.index
     }
 
     /// Keys in their lock delay, with its length, for [`Command::EndLockDelays`].
@@ -642,14 +637,16 @@ impl Tables {
             Query::PreparedQuery { id_or_name } => {
                 Answer::PreparedQuery(self.prepared.find(id_or_name))
             }
-            Query::Entries { kind } => Answer::Entries(self.entries.of_kind(kind)),
+            Query::Entries { kind } => self.entries.answer(kind, self.entries.of_kind(kind)),
             Query::Entry { kind, name } => {
-                Answer::Entries(self.entries.find(kind, name).into_iter().cloned().collect())
+                let found = self.entries.find(kind, name).into_iter().cloned();
+                self.entries.answer(kind, found.collect())
             }
             Query::Chain(_)
             | Query::GatewayServices { .. }
             | Query::IngressHealth { .. }
             | Query::ExportedServices
+            | Query::ServiceGroup(_)
             | Query::Merged(_)
             | Query::VirtualIp { .. } => self.mesh_answer(query),
             Query::Graph(query) => self.graph_answer(query),

@@ -1,5 +1,5 @@
 //! Types that several crates share: HCL and JSON documents, durations, names, secrets, coordinates, versions of formats,
-//! PEM text, URLs, tables, the snapshot file, and the keys that a reload applies. Pure.
+//! PEM text, URLs, SPIFFE ids, tables, the snapshot file, and the keys that a reload applies. Pure.
 
 pub mod alarm;
 pub mod archive;
@@ -21,6 +21,7 @@ pub mod percent;
 pub mod readiness;
 mod reported_errors;
 mod secret;
+pub mod spiffe;
 pub mod suggest;
 pub mod table;
 

@@ -71,7 +71,8 @@ pub struct ClientPods {
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
     /// Serve the HTTP API of the agents of `clientDaemonSet` on the address of their Kubernetes node:
-    /// port 8501, and 8500 if HTTP is on. Default: false. Needs the Pod Security level `privileged`.
+    /// port 8501, and 8500 if HTTP is on; with `mesh`, also gRPC on 8502. Default: false. Needs the Pod
+    /// Security level `privileged`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub host_ports: bool,
     /// Directory on the Kubernetes nodes in which the agents of `clientDaemonSet` keep their node ID,

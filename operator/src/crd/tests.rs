@@ -108,6 +108,14 @@ fn errors_name_the_field_its_position_and_the_allowed_values() {
             "spec.service: loadBalancerClass and loadBalancerSourceRanges need type: LoadBalancer",
         ),
         (
+            "  mesh: {}\n  extraArgs: ['-hcl=ports { GRPC = 9502 }']\n",
+            "spec.mesh: mesh sets the gRPC ports, so extraArgs must not mention grpc",
+        ),
+        (
+            "  mesh: {}\n  externalAccess: {type: HostPort, clientGossipPort: 8502}\n",
+            "spec.mesh: mesh uses port 8502: choose another externalAccess.clientGossipPort",
+        ),
+        (
             "  dns: {externalTrafficPolicy: Local}\n",
             "spec.dns: externalTrafficPolicy needs type: NodePort or LoadBalancer",
         ),
@@ -378,7 +386,7 @@ fn the_manifest_carries_names_subresources_columns_and_rules() {
             rules(&schema["properties"]["spec"]),
             rules(&spec["servers"])
         ),
-        (2, 24, 2)
+        (2, 26, 2)
     );
     let size = &spec["storage"]["properties"]["size"];
     assert_eq!((rules(&spec["extraArgs"]), rules(size)), (1, 1));

@@ -262,6 +262,7 @@ pub fn validate(cluster: &ConsulCluster) -> Result<(), Invalid> {
     super::client_data::validate(spec)?;
     super::external_access::validate(spec)?;
     super::federation::validate(spec)?;
+    super::mesh::validate(spec)?;
     super::pods::validate(spec)
 }
 
@@ -323,6 +324,7 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         update_policy: _,
         paused: _,
         hibernate: _,
+        mesh: _,
         client_daemon_set,
         network_policy,
         disruption_budget,

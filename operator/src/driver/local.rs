@@ -501,4 +501,16 @@ mod tests {
         assert_ne!(trailing.revision, plain.revision);
         assert_ne!(trailing.client_revision, plain.client_revision);
     }
+
+    #[test]
+    fn only_an_enabled_mesh_restarts_the_agents() {
+        let revision = |spec: &str| {
+            let text = format!(
+                "apiVersion: consulcluster.dev/v1alpha1\nkind: ConsulCluster\nmetadata: {{name: demo}}\nspec: {spec}"
+            );
+            desired_state(&crate::crd::read(&text).unwrap(), address::BASE).revision
+        };
+        assert_eq!(revision("{mesh: {enabled: false}}"), revision("{}"));
+        assert_ne!(revision("{mesh: {}}"), revision("{}"));
+    }
 }

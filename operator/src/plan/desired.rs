@@ -143,8 +143,9 @@ fn revision(cluster: &ConsulCluster) -> String {
     let spec = &cluster.spec;
     let mut keys: Vec<_> = spec.config.iter().collect();
     keys.sort_by_key(|(key, _)| key.as_str());
+    let mesh = if spec.has_mesh() { "\nmesh" } else { "" };
     let text = format!(
-        "{}\n{}\n{:?}\n{keys:?}",
+        "{}\n{}\n{:?}\n{keys:?}{mesh}",
         spec.datacenter, spec.domain, spec.extra_args
     );
     hash(&text)

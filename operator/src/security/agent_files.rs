@@ -8,8 +8,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-use super::{ClusterSecrets, Stages, federation, has_http, stages};
+use super::{ClusterSecrets, Stages, federation, has_http, has_https, stages};
 use crate::crd::{ConsulCluster, Stage};
+use crate::names::GRPC_PORT;
 
 /// Mount path of the files.
 pub(crate) const MOUNT: &str = "/consul/secure";
@@ -85,6 +86,17 @@ pub(crate) fn federation_arguments(cluster: &ConsulCluster, server: bool) -> Vec
     let mut args = vec![format!("-hcl=primary_datacenter = {primary:?}")];
     args.extend(server.then(|| format!("-config-file={MOUNT}/{}", federation::FILE)));
     args
+}
+
+/// The argument that opens the gRPC port of `spec.mesh`. The port carries tokens and private keys, so it
+/// has TLS as soon as agents have certificates, whatever `tls.httpsOnly` says.
+pub(crate) fn mesh_argument(cluster: &ConsulCluster) -> Option<String> {
+    let key = match has_https(cluster) {
+        true => "grpc_tls",
+        false => "grpc",
+    };
+    let argument = format!("-hcl=ports {{ {key} = {GRPC_PORT} }}");
+    cluster.spec.has_mesh().then_some(argument)
 }
 
 /// The stages in a command line: the reverse of [`arguments`].

@@ -228,7 +228,8 @@ impl ClusterSecrets {
         ];
         for (name, pair) in pairs {
             if let Some(Err(why)) = pair.map(pem::check_pair) {
-                return Err(InvalidSecret(why.replace("tls.", &format!("{name}."))));
+                let why = why.to_string().replace("tls.", &format!("{name}."));
+                return Err(InvalidSecret(why));
             }
         }
         let authorities = [

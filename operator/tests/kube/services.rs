@@ -124,3 +124,24 @@ async fn servers_whose_sidecar_fails_are_formed_and_replaced() {
     change(&platform, &operator, "sidecars", json!([])).await;
     assert_eq!(images(&platform), [Value::Null, Value::Null, Value::Null]);
 }
+
+#[tokio::test]
+async fn the_grpc_port_comes_and_goes_with_the_mesh() {
+    let platform = FakeKube::new(three());
+    let operator = platform.operator();
+    rest(&platform, &operator).await;
+    for (mesh, expected) in [(json!({}), true), (json!({"enabled": false}), false)] {
+        change(&platform, &operator, "mesh", mesh).await;
+        ended(&platform, 3, "after the change");
+        let has_port = |ports: &Value, key: &str| {
+            let mut ports = ports.as_array().unwrap().iter();
+            ports.any(|port| port[key] == 8502)
+        };
+        let ports = &service(&platform, PLACE.1)["spec"]["ports"];
+        assert_eq!(has_port(ports, "port"), expected);
+        for pod in platform.world().list("pods") {
+            let ports = &pod["spec"]["containers"][0]["ports"];
+            assert_eq!(has_port(ports, "containerPort"), expected);
+        }
+    }
+}

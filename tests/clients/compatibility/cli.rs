@@ -95,7 +95,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "connect",
         Differs,
-        "`ca get-config` and `ca set-config` only; `ca rotate` is ours",
+        "no built-in `proxy`; `ca rotate` is ours; `envoy` and `redirect-traffic` have [small differences](envoy.md#differences-from-consul)",
     ),
     ("debug", Differs, "no profiles of the Go runtime"),
     (
@@ -123,7 +123,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "troubleshoot",
         Differs,
-        "not supported, because there is no Envoy control plane",
+        "not supported: use Envoy's admin interface",
     ),
 ];
 

@@ -43,7 +43,7 @@ pub(super) const DETAILS: &[&str] = &[
     "A request without a token can read its own token, the anonymous one. That has the index 0 until it is changed.",
     "A service has a virtual IP once it has a proxy, a native instance, a chain or a terminating gateway. In Consul, `service-defaults` or an intention is enough, and other addresses are given.",
     "The virtual IPs behind a terminating gateway are in answers about services, and not in those about its node.",
-    "Gateways and routes have no conditions in `Status`, because there is no control plane for Envoy.",
+    "Conditions in `Status` of gateways and routes have no `LastTransitionTime`, and there are no `bound-api-gateway` entries: see [API gateway](api-gateway.md#differences-from-consul).",
     "The gossip tags of members describe consulcluster's protocol.",
 ];
 
@@ -119,7 +119,7 @@ pub(super) const ROWS: &[Row] = &[
     same("GET", "/v1/agent/monitor", "go"),
     ours("GET", "/v1/agent/ready", "", "for readiness probes"),
     same("PUT", "/v1/agent/reload", "go"),
-    differs("GET", "/v1/agent/self", "go python prometheus", "`DebugConfig` contains this agent's settings under Consul's names; no `xDS`"),
+    differs("GET", "/v1/agent/self", "go python prometheus", "`DebugConfig` contains this agent's settings under Consul's names; `xDS` is there only with a gRPC port"),
     same("GET", "/v1/agent/service/", "go curl"),
     same("PUT", "/v1/agent/service/deregister/", "go prometheus curl"),
     same("PUT", "/v1/agent/service/maintenance/", "go curl"),
@@ -136,7 +136,7 @@ pub(super) const ROWS: &[Row] = &[
     same("PUT", "/v1/catalog/register", "go python prometheus curl"),
     same("GET", "/v1/catalog/service/", "go python curl"),
     same("GET", "/v1/catalog/services", "go python prometheus"),
-    differs("PUT", "/v1/config", "go", "discovery chains are limited to 64 nested splitters and 1,024 parts"),
+    differs("PUT", "/v1/config", "go", "discovery chains are limited to 64 nested splitters and 1,024 parts; fields that proxies do not apply are named in the header `X-Consul-Config-Warning`"),
     same("GET", "/v1/config/", "go"),
     same("DELETE", "/v1/config/", "go"),
     same("GET", "/v1/connect/intentions", "go"),

@@ -3,16 +3,14 @@ use std::fmt::Write as _;
 use super::Status::{self, Differs, Missing, Ours, Same};
 use super::label;
 
-const NO_ENVOY: &str = "there is no control plane for Envoy";
-
 /// What newer versions of Consul brought for clients and operators: version, feature, status and note. What only Consul
 /// Enterprise has is here if this agent has it, too. Source: the release notes and changelogs of Consul.
 const ROWS: &[(&str, &str, Status, &str)] = &[
     (
         "1.20",
         "DNS for Kubernetes without client agents (`consul-dataplane`)",
-        Missing,
-        "there is no gRPC server",
+        Same,
+        "",
     ),
     (
         "1.21",
@@ -83,7 +81,12 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         Missing,
         "no feature has a gate",
     ),
-    ("2.1", "`SERVICE.api-gateway` in DNS", Missing, NO_ENVOY),
+    (
+        "2.1",
+        "`SERVICE.api-gateway` in DNS",
+        Differs,
+        "routes that are not bound count, too",
+    ),
     (
         "2.1",
         "post-quantum key exchange (`tls_ecdh_curves`)",
@@ -100,7 +103,7 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         "2.1",
         "`connect redirect-traffic` with nftables",
         Missing,
-        NO_ENVOY,
+        "it writes iptables rules",
     ),
 ];
 

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::commands::{image, kubectl, run_checked, source_path};
 use super::{Kube, Resource, wait_for};
+use crate::{Process, binary};
 
 /// Plurals of the custom resources.
 pub const CRDS: [&str; 9] = [
@@ -159,6 +160,18 @@ impl TestEnv {
                 ])
                 .args(more),
         )
+    }
+
+    /// Starts `operator run` as a process of this machine, for this namespace and with the agent image under test. It
+    /// listens on a free port, unless `flags` has `--listen`.
+    pub fn start_operator(&self, flags: &[&str]) -> Process {
+        let mut command = Command::new(binary("operator"));
+        command.args(["run", "--namespace", &self.namespace]);
+        command.args(["--agent-image", &image("agent")]).args(flags);
+        if !flags.contains(&"--listen") {
+            command.args(["--listen", "127.0.0.1:0"]);
+        }
+        Process::start("operator run", command)
     }
 
     /// Applies a `ConsulCluster`.

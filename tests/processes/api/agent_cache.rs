@@ -1,10 +1,13 @@
 //! A client agent shields the servers: it shares blocking queries, and answers from its cache while they are away.
 
+use std::io::{self, Write as _};
+use std::net::TcpStream;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use hickory_proto::rr::RecordType;
-use serde_json::json;
+use rustix::process::{Resource, getrlimit, setrlimit};
+use serde_json::{Value, json};
 use tests::{Agent, Cluster, DEADLINE, Reply, eventually, resolve};
 
 pub(super) const MANAGEMENT: &str = "6f1d2c3b-4a5e-4f60-8172-93a4b5c6d7e8";
@@ -32,7 +35,7 @@ pub(super) fn create_token(server: &Agent, service: &str) -> (String, String) {
     let rules = format!(
         r#"service "{service}" {{ policy = "read" }} node_prefix "" {{ policy = "read" }}"#
     );
-    let put = |path: &str, body: serde_json::Value| {
+    let put = |path: &str, body: Value| {
         server
             .http()
             .put(&format!("{path}?token={MANAGEMENT}"), body.to_string())
@@ -81,32 +84,40 @@ fn instances(reply: &Reply) -> usize {
 
 #[test]
 fn identical_blocking_queries_of_a_client_are_one_at_the_server() {
-    const WATCHERS: usize = 50;
-    let cluster = server_and_client("", "");
+    const WATCHERS: usize = 1000;
+    // The usual soft limit is 1,024 open files.
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.current.map(|current| current.max(4096));
+    setrlimit(Resource::Nofile, files).expect("the hard limit allows it");
+    let cluster = server_and_client("", "limits { http_max_conns_per_client = 2000 }");
     let (server, client) = (&cluster["A"], cluster["B"].http());
     register(server, 1);
     let index = server.get("/v1/health/service/web").index();
-    let watch = |more: &str| {
-        let path = format!("/v1/health/service/web?index={index}&{more}");
-        client.request_within(DEADLINE, "GET", &path, b"").unwrap()
-    };
-    std::thread::scope(|scope| {
-        let watchers: Vec<_> = (0..WATCHERS)
-            .map(|_| scope.spawn(|| watch("wait=100s")))
-            .collect();
-        wait_for_blocking_queries(server, 1);
-        // One with a shorter time has its own request, and ends in its own time.
-        let begun = Instant::now();
-        assert_eq!(instances(&watch("wait=300ms")), 1);
-        assert!(begun.elapsed() >= Duration::from_millis(250));
-        assert_eq!(blocking_queries(server), 1);
-        assert!(watchers.iter().all(|watcher| !watcher.is_finished()));
+    let path = |wait: &str| format!("/v1/health/service/web?index={index}&wait={wait}");
+    let request = format!("GET {} HTTP/1.0\r\n\r\n", path("100s"));
+    let watchers: Vec<_> = (0..WATCHERS)
+        .map(|_| {
+            let mut watcher = TcpStream::connect(client.address).unwrap();
+            watcher.set_read_timeout(Some(DEADLINE)).unwrap();
+            watcher.write_all(request.as_bytes()).unwrap();
+            watcher
+        })
+        .collect();
+    wait_for_blocking_queries(server, 1);
+    // One with a shorter time has its own request, and ends in its own time. It is accepted after all the others.
+    let begun = Instant::now();
+    let short = client.request_within(DEADLINE, "GET", &path("300ms"), b"");
+    assert_eq!(instances(&short.unwrap()), 1);
+    assert!(begun.elapsed() >= Duration::from_millis(250));
+    assert_eq!(blocking_queries(server), 1);
 
-        register(server, 2);
-        for watcher in watchers {
-            assert_eq!(instances(&watcher.join().unwrap()), 2);
-        }
-    });
+    // A watcher that was answered too early has one instance.
+    register(server, 2);
+    for watcher in watchers {
+        let response = io::read_to_string(watcher).unwrap();
+        let (_, body) = response.split_once("\r\n\r\n").unwrap();
+        assert_eq!(serde_json::from_str::<Vec<Value>>(body).unwrap().len(), 2);
+    }
     wait_for_blocking_queries(server, 0);
 }
 

@@ -249,11 +249,14 @@ fn events_coordinates_config_entries_and_intentions_have_commands() {
     let file = cluster.folder().join("entry.hcl");
     fs::write(
         &file,
-        "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http\"\n",
+        "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http\"\nEnvoyExtensions = [{Name = \"x\"}]\n",
     )
     .expect("a file");
     let file = file.to_str().expect("a plain path");
-    let output = cluster["B"].cli(&["config", "write", file]).success();
+    let output = cluster["B"].cli(&["config", "write", file]);
+    let warning = "Warning: EnvoyExtensions[0] is skipped";
+    assert!(output.stderr.starts_with(warning), "{output:?}");
+    let output = output.success();
     assert_eq!(output, "Config entry written: service-defaults/web\n");
     let output = cluster["C"]
         .cli(&[

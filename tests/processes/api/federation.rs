@@ -181,6 +181,8 @@ fn one_join_connects_datacenters_and_they_stay_separate_clusters() {
         let members = cluster[CLIENT].json("/v1/agent/members");
         assert_eq!(members.as_array().map(Vec::len), Some(4));
         assert!(members[0]["Tags"]["dc"] == own, "{members}");
+        // Nomad warns about a member without this tag.
+        assert!(members[0]["Tags"]["segment"] == "", "{members}");
     }
     assert_ne!(cluster_id(&both.dc1["A"]), cluster_id(&both.dc2["A"]));
     // The LAN pools cannot be joined, through neither port.

@@ -74,7 +74,10 @@ fn no_read_load_makes_a_server_suspect_or_ends_a_session() {
     // A renewal that waited for its turn among the readers would be one of a few.
     assert!(renewals > 10, "{renewals} renewals");
     for name in ["A", "B"] {
-        assert_eq!(cluster[name].count("EventMemberFailed"), 0, "{name}");
+        // The first is logged about a suspect that turns out to be alive.
+        for line in ["responds over TCP but not over UDP", "EventMemberFailed"] {
+            assert_eq!(cluster[name].count(line), 0, "{name}: {line}");
+        }
     }
     assert_eq!(server.put(&renew, "").unwrap().status, 200);
 }

@@ -302,10 +302,17 @@ fn an_agent_merges_central_configuration_into_its_proxies() {
     }
 
     let client = &cluster["D"];
-    let shown = client.json("/v1/agent/service/p");
-    let hash = shown["ContentHash"].as_str().expect("a hash");
+    let mut shown = client.json("/v1/agent/service/p");
     thread::scope(|scope| {
-        let waiting = scope.spawn(|| client.json(&format!("/v1/agent/service/p?hash={hash}")));
+        let waiting = scope.spawn(|| {
+            // The hash also changes when the agent learns the proxy's virtual address.
+            while shown["Proxy"]["Config"]["protocol"] == "http" {
+                let hash = shown["ContentHash"].as_str().expect("a hash").to_owned();
+                shown = client.json(&format!("/v1/agent/service/p?hash={hash}"));
+                assert_ne!(shown["ContentHash"], hash);
+            }
+            shown
+        });
         set_protocol("grpc");
         let shown = waiting.join().expect("an answer");
         assert_eq!(shown["Proxy"]["Config"]["protocol"], "grpc");

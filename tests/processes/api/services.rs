@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 
 use serde_json::{Value, json};
 use tests::{Agent, Cluster, Process, Signal, eventually};
@@ -53,16 +53,18 @@ fn log_index(cluster: &Cluster) -> u64 {
     index.parse().expect("a number")
 }
 
-/// Starts an HTTP server that answers with the status in the cell.
-fn web_server(cluster: &Cluster) -> (String, Arc<AtomicU16>) {
+/// Starts an HTTP server that answers with the status in the first cell, and counts requests in the second.
+fn web_server(cluster: &Cluster) -> (String, Arc<AtomicU16>, Arc<AtomicUsize>) {
     let listener = TcpListener::bind(cluster.block.socket(9, 0)).expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
     let status = Arc::new(AtomicU16::new(200));
-    let cell = status.clone();
+    let requests = Arc::new(AtomicUsize::new(0));
+    let (cell, counter) = (status.clone(), requests.clone());
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let Ok(mut stream) = stream else { return };
             let _ = stream.read(&mut [0; 4096]);
+            counter.fetch_add(1, Ordering::SeqCst);
             let status = cell.load(Ordering::SeqCst);
             let _ = write!(
                 stream,
@@ -70,13 +72,13 @@ fn web_server(cluster: &Cluster) -> (String, Arc<AtomicU16>) {
             );
         }
     });
-    (address, status)
+    (address, status, requests)
 }
 
 #[test]
 fn the_catalog_follows_the_services_and_checks_of_an_agent() {
     let mut cluster = cluster_with_client(&["-node-meta", "rack:7"]);
-    let (address, status) = web_server(&cluster);
+    let (address, status, requests) = web_server(&cluster);
     let web = format!(
         r#"{{"Name": "web", "Port": 80, "Tags": ["v1"], "Check": {{"HTTP": "http://{address}/", "Interval": "1s"}}}}"#
     );
@@ -134,6 +136,21 @@ fn the_catalog_follows_the_services_and_checks_of_an_agent() {
         }
     });
 
+    // An idle cluster writes nothing while a check repeats its result. Three runs span two of the check's intervals, and
+    // as many of the leader's.
+    eventually("the log does not grow", || {
+        let before = log_index(&cluster);
+        let wanted = requests.load(Ordering::SeqCst) + 3;
+        eventually("the check runs", || match requests.load(Ordering::SeqCst) {
+            count if count >= wanted => Ok(()),
+            count => Err(count),
+        });
+        match log_index(&cluster) {
+            after if after == before => Ok(()),
+            after => Err(format!("{before} became {after}")),
+        }
+    });
+
     // A deregistration reaches the catalog at once, without waiting for the next full synchronization.
     put_ok(&cluster["D"], "/v1/agent/service/deregister/web", "");
     wait_for_health(&cluster["B"], "web", None);
@@ -141,16 +158,6 @@ fn the_catalog_follows_the_services_and_checks_of_an_agent() {
         cluster["B"].json("/v1/catalog/service/web"),
         serde_json::json!([])
     );
-
-    // An idle cluster writes nothing. Two seconds are enough to notice unnecessary writes.
-    eventually("the log does not grow", || {
-        let before = log_index(&cluster);
-        std::thread::sleep(std::time::Duration::from_secs(2));
-        match log_index(&cluster) {
-            after if after == before => Ok(()),
-            after => Err(format!("{before} became {after}")),
-        }
-    });
 
     // An agent that leaves is removed from the catalog, with its services.
     put_ok(

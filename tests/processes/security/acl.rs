@@ -189,7 +189,11 @@ impl AclServer {
 
     /// Starts a server with these further settings in the block `acl`.
     fn with(more: &str) -> Self {
-        let mut cluster = Cluster::new();
+        Self::start(Cluster::new(), more)
+    }
+
+    /// Like [`Self::with`], as the agent A of this cluster.
+    fn start(mut cluster: Cluster, more: &str) -> Self {
         let file = cluster.path("acl.hcl");
         let text = format!(
             "enable_debug = true\nacl {{ enabled = true default_policy = \"deny\" {more} }}"

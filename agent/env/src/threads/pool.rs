@@ -16,14 +16,14 @@ use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use super::MAIN_RUNTIME;
+use super::runtime::lower_priority;
+
 /// Time after which a task that asks for the pool again goes to the end of its queue.
 const TURN: Duration = Duration::from_millis(10);
 
 /// Time after which an idle thread ends.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// Added to the nice value of the threads. A third of the weight of others: enough to go on when the machine is busy.
-const NICE_INCREMENT: i32 = 5;
 
 /// Where the code that runs now is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -143,7 +143,9 @@ fn poll_on<T: Send + 'static>(
 ) -> oneshot::Receiver<Result<T, BoxFuture<'static, T>>> {
     let (back, returned) = oneshot::channel();
     let (waker, runtime) = (context.waker().clone(), Handle::current());
+    let main = MAIN_RUNTIME.with_borrow(Clone::clone);
     pool.run(Box::new(move || {
+        MAIN_RUNTIME.set(main);
         // Timers and tasks that it creates belong to its own thread.
         let _entered = runtime.enter();
         if back.is_closed() {
@@ -207,8 +209,7 @@ impl Pool {
     }
 
     fn work(&self) {
-        // On Linux, this is the value of the calling thread. Lowering the priority needs no permission.
-        let _ = rustix::process::nice(NICE_INCREMENT);
+        lower_priority();
         let mut queue = self.queue();
         while !queue.is_stopped {
             if let Some(job) = queue.jobs.pop_front() {

@@ -1,4 +1,4 @@
-//! The request threads, and the tasks that move between them.
+//! The request threads or the stream threads, and the tasks that move between them.
 //!
 //! Each has a single-threaded runtime, so a request crosses no thread, unlike with tokio's work-stealing scheduler.
 
@@ -49,6 +49,9 @@ impl Times {
 }
 
 pub(super) struct RequestThreads {
+    /// The role of the thread with an index.
+    role: fn(usize) -> Role,
+    main: Handle,
     /// By index. `None` for a thread that could not be started.
     handles: Box<[OnceLock<Option<Handle>>]>,
     /// `None` once they are stopped.
@@ -59,11 +62,15 @@ pub(super) struct RequestThreads {
 }
 
 impl RequestThreads {
-    pub(super) fn new(main: Handle, limit: NonZeroUsize) -> Self {
-        let others = (1..limit.get()).map(|_| OnceLock::new());
-        let handles = std::iter::once(OnceLock::from(Some(main))).chain(others);
+    pub(super) fn new(role: fn(usize) -> Role, main: Handle, limit: NonZeroUsize) -> Self {
+        let running = (role(0) == Role::Requests(0)).then(|| OnceLock::from(Some(main.clone())));
+        let handles = running
+            .into_iter()
+            .chain(std::iter::repeat_with(OnceLock::new));
         Self {
-            handles: handles.collect(),
+            role,
+            main,
+            handles: handles.take(limit.get()).collect(),
             started: Mutex::new(Some(Vec::new())),
             loads: Mutex::new(Loads::new(limit.get(), Instant::now())),
             in_use: AtomicUsize::new(1),
@@ -75,7 +82,7 @@ impl RequestThreads {
         let start = || {
             let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
             let started = started.as_mut()?;
-            let thread = RuntimeThread::start(Role::Requests(index)).inspect_err(|error| {
+            let thread = RuntimeThread::start_beside((self.role)(index), Some(self.main.clone())).inspect_err(|error| {
                 tracing::warn!(target: "agent", %error, "Cannot start another request thread; continuing with the existing ones");
             });
             started.push(thread.ok()?);
@@ -87,7 +94,8 @@ impl RequestThreads {
     /// Records the load of the calling thread if its window is over. Returns the number of threads in use.
     pub(super) fn measure(&self) -> usize {
         let (now, start) = (Instant::now(), WINDOW_START.get());
-        if let Some(Role::Requests(index)) = ROLE.get()
+        if let Some(role @ (Role::Requests(index) | Role::Streams(index))) = ROLE.get()
+            && role == (self.role)(index)
             && start.is_none_or(|(at, _)| now >= at + WINDOW)
         {
             let times = Times::of_this_thread();
@@ -108,7 +116,7 @@ impl RequestThreads {
     /// The runtime on which the task with this number belongs, unless that is the caller's.
     fn elsewhere(&self, number: usize) -> Option<&Handle> {
         let index = number % self.in_use.load(Relaxed);
-        let is_here = ROLE.get() == Some(Role::Requests(index));
+        let is_here = ROLE.get() == Some((self.role)(index));
         (!is_here).then(|| self.handle(index)).flatten()
     }
 

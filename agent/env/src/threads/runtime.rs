@@ -5,10 +5,11 @@ use std::sync::{RwLock, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use rustix::process::{getpid, getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
-use super::{ROLE, Role};
+use super::{MAIN_RUNTIME, ROLE, Role};
 
 /// Time after which an idle thread of a blocking pool ends.
 const THREAD_IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
@@ -71,10 +72,16 @@ impl RuntimeThread {
     }
 
     pub(super) fn start(role: Role) -> io::Result<Self> {
+        Self::start_beside(role, None)
+    }
+
+    /// A stream thread needs the `main` runtime.
+    pub(super) fn start_beside(role: Role, main: Option<Handle>) -> io::Result<Self> {
         let name = match role {
             Role::Raft => "raft",
             Role::Timers => "timers",
             Role::Requests(_) => "requests",
+            Role::Streams(_) => "streams",
         };
         let (stop, stopped) = oneshot::channel();
         let (created, has_created) = mpsc::channel();
@@ -86,12 +93,17 @@ impl RuntimeThread {
             };
             drop(created.send(Ok(runtime.handle().clone())));
             ROLE.set(Some(role));
-            if role == Role::Raft {
-                raise_priority();
+            match role {
+                Role::Raft => raise_priority(),
+                Role::Streams(_) => {
+                    MAIN_RUNTIME.set(main);
+                    lower_priority();
+                }
+                Role::Timers | Role::Requests(_) => {}
             }
             // A closed channel also means to stop.
             let _ = runtime.block_on(stopped);
-            if let Role::Requests(_) = role {
+            if let Role::Requests(_) | Role::Streams(_) = role {
                 // Tasks that have moved to other threads still use its timers, which panic after a shutdown.
                 std::mem::forget(runtime);
             }
@@ -126,8 +138,20 @@ const RAFT_NICE: i32 = -10;
 
 /// Raises the priority of the calling thread, if the process is allowed to. On Linux, `None` means this thread.
 fn raise_priority() {
-    if let Err(error) = rustix::process::setpriority_process(None, RAFT_NICE) {
+    if let Err(error) = setpriority_process(None, RAFT_NICE) {
         tracing::debug!(target: "raft", "Cannot raise the priority of the Raft thread without CAP_SYS_NICE: {error}");
+    }
+}
+
+/// Added to the nice value of the pool and the stream threads. A third of the weight of others: enough to go on when the
+/// machine is busy.
+const NICE_INCREMENT: i32 = 5;
+
+/// Lowers the priority of the calling thread, which needs no permission. It is relative to the main thread's, because a
+/// thread inherits that of the one that has started it.
+pub(super) fn lower_priority() {
+    if let Ok(main) = getpriority_process(Some(getpid())) {
+        let _ = setpriority_process(None, main + NICE_INCREMENT);
     }
 }
 

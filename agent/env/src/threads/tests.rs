@@ -81,6 +81,46 @@ fn timers_run_while_the_request_thread_is_blocked() {
 }
 
 #[test]
+fn requests_run_while_a_stream_blocks_its_thread_and_both_use_the_same_pool() {
+    with_threads(1, async |threads| {
+        let nice = || rustix::process::getpriority_process(None).unwrap();
+        let (release, released) = mpsc::channel();
+        let (started, has_started) = oneshot::channel();
+        threads.spawn_streams(async move {
+            let own = (ROLE.get(), nice());
+            move_to_pool().await;
+            let of_pool = nice();
+            leave_pool().await;
+            started.send((own, of_pool)).unwrap();
+            released.recv().unwrap();
+        });
+        let lower = (nice() + 5).min(19);
+        assert_eq!(
+            has_started.await.unwrap(),
+            ((Some(Role::Streams(0)), lower), lower)
+        );
+        threads.spread(move_to_pool()).await;
+        release.send(()).unwrap();
+    });
+}
+
+#[test]
+fn what_a_stream_starts_for_all_requests_runs_on_the_main_thread() {
+    with_threads(1, async |threads| {
+        let (done, is_done) = oneshot::channel();
+        threads.spawn_streams(async move {
+            let start = || for_all_requests(|| tokio::spawn(async { ROLE.get() }));
+            let from_its_thread = start();
+            move_to_pool().await;
+            let from_the_pool = start();
+            let roles = [from_its_thread.await.unwrap(), from_the_pool.await.unwrap()];
+            done.send(roles).unwrap();
+        });
+        assert_eq!(is_done.await.unwrap(), [Some(Role::Requests(0)); 2]);
+    });
+}
+
+#[test]
 fn a_connection_that_has_moved_no_longer_needs_its_first_thread() {
     with_threads(2, async |threads| {
         let mut listener = RealNet.listen(([127, 0, 0, 1], 0).into()).await.unwrap();

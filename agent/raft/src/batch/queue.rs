@@ -45,7 +45,7 @@ pub trait Batcher: Send + Sync + Sized + 'static {
 }
 
 fn start<R: Batcher>(batcher: Arc<R>) {
-    tokio::spawn(run(batcher));
+    agent_env::for_all_requests(|| tokio::spawn(run(batcher)));
 }
 
 /// Runs batches until the queue is empty or one of them stalls.

@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::{Caller, Error, Purpose, Reconnects, Versions};
+use agent_env::for_all_requests;
 use agent_env::{Net, Random};
 
 /// Time limit for opening a connection, after which another server is tried.
@@ -130,7 +132,9 @@ impl Pool {
             CONNECT_TIMEOUT,
             replaced,
         );
-        let connected = connected.await;
+        let mut connecting = Box::pin(connected);
+        let connected =
+            poll_fn(|context| for_all_requests(|| connecting.as_mut().poll(context))).await;
         if connected.is_err() {
             self.reconnects.failed(address);
         }

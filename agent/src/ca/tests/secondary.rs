@@ -74,6 +74,7 @@ impl Datacenters {
         let requested = request(&name, &root).unwrap();
         let settings = current(&self.secondary.store).unwrap();
         let scope = SigningScope {
+            is_ingress: false,
             datacenter: "dc2",
             domain: "consul",
         };

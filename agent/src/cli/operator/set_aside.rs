@@ -1,6 +1,5 @@
 //! `agent operator raft set-aside`.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -114,7 +113,7 @@ fn danger(diagnosis: &Diagnosis) -> Option<&'static str> {
     (diagnosis.voters > 0 && !is_refused).then_some(text)
 }
 
-async fn lock(directory: &Path, deadline: Instant) -> Result<File, Failure> {
+async fn lock(directory: &Path, deadline: Instant) -> Result<agent_env::FileLock, Failure> {
     loop {
         match lock_data_dir(directory, "stop it, or add -node=NAME") {
             Err(_) if Instant::now() < deadline => sleep(LOCK_INTERVAL).await,

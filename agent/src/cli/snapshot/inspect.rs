@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::location::Location;
 use super::{LEFT_OUT, S3_HELP, S3Flags, decode, one_file};
-use crate::cli::{CommandResult, Failure, Io, escape, flags};
+use crate::cli::{CommandResult, Failure, Io, escape, flags, table};
 use crate::consul_snapshot;
 use agent_client::archive::About;
 use agent_consul_snapshot::{LeftOutItem, unwrap_own};
@@ -169,21 +169,14 @@ fn pretty(contents: &Contents) -> String {
 /// The lines of a table with a total. As in Consul, columns are six spaces apart.
 fn sizes(title: &str, rows: &[Size]) -> Vec<String> {
     let total = rows.iter().map(|(_, _, bytes)| bytes).sum();
-    let rule = || ["----".to_owned(), "----".to_owned(), "----".to_owned()];
-    let mut cells = vec![[title, "Count", "Size"].map(str::to_owned), rule()];
-    cells.extend(rows.iter().map(|(name, count, bytes)| {
-        let name = escape::line(name).into_owned();
-        [name, count.to_string(), readable(*bytes)]
-    }));
-    cells.extend([rule(), ["Total".to_owned(), String::new(), readable(total)]]);
-    let width = |column: usize| {
-        let lengths = cells.iter().map(|row| row[column].chars().count());
-        lengths.max().unwrap_or_default() + 6
-    };
-    let (names, counts) = (width(0), width(1));
-    let rows = cells.iter();
-    let rows = rows.map(|[name, count, size]| format!(" {name:<names$}{count:<counts$}{size}"));
-    [String::new()].into_iter().chain(rows).collect()
+    let rule = || table::row(["----"; 3]);
+    let row = |(name, count, bytes): &Size| vec![name.clone(), count.to_string(), readable(*bytes)];
+    let mut cells = vec![table::row([title, "Count", "Size"]), rule()];
+    cells.extend(rows.iter().map(row));
+    cells.extend([rule(), table::row(["Total", "", &readable(total)])]);
+    let text = table::print_apart(&cells, 6);
+    let lines = text.lines().map(|line| format!(" {line}"));
+    [String::new()].into_iter().chain(lines).collect()
 }
 
 /// Formats a size like Consul: `1.5KB`.

@@ -6,17 +6,10 @@ use agent_types::document::Value;
 /// Flags by name, sorted, with their key and whether they take a value.
 const FLAGS: &[(&str, &str, FlagKind)] = &[
     (
-        "default-intention-policy",
-        "default_intention_policy",
-        FlagKind::WithValue,
-    ),
-    (
         "disable-host-node-id",
         "disable_host_node_id",
         FlagKind::Switch,
     ),
-    ("grpc-port", "ports.grpc", FlagKind::WithValue),
-    ("grpc-tls-port", "ports.grpc_tls", FlagKind::WithValue),
     ("non-voting-server", "non_voting_server", FlagKind::Switch),
     ("primary-gateway", "primary_gateways", FlagKind::WithValue),
     ("protocol", "protocol", FlagKind::WithValue),
@@ -85,7 +78,6 @@ mod tests {
         assert!(matches!(found, Some(AlwaysOn(_))), "{found:?}");
         for (name, value) in [
             ("syslog", "false"),
-            ("grpc-port", "-1"),
             ("raft-protocol", "3"),
             ("disable-host-node-id", "true"),
         ] {

@@ -4,7 +4,7 @@ use super::Effect::{self, AlwaysOn, Ignored, Refused, Removed, Renamed, Used, Wa
 
 const UNSUPPORTED: &str = "this version does not support it";
 const ENTERPRISE: &str = "it is a Consul Enterprise feature";
-const NO_GRPC: &str = "this version has no gRPC server and no control plane for Envoy";
+const NO_GATEWAY_FEDERATION: &str = "servers of different datacenters connect directly, not through mesh gateways: use retry_join_wan";
 const NO_UI_METRICS: &str =
     "the web interface shows no metrics: link a dashboard with ui_config.dashboard_url_templates";
 const NO_CIRCONUS: &str =
@@ -19,7 +19,7 @@ const ONE_WAN_ADDRESS: &str = "use advertise_addr_wan, which accepts IPv4 and IP
 const ALWAYS_ENFORCED: &str = "ACLs always apply to nodes, services and checks";
 const CURRENT_NAMES: &str = "metrics have Consul's current names only";
 const OWN_LOG: &str = "this version stores its log in its own format";
-const ONLY_GRPC: &str = "only gRPC uses it, which this version does not support";
+const ONLY_GRPC: &str = "only gRPC uses it: set tls.grpc.use_auto_cert";
 const ONLY_RPC: &str = "hostnames are verified between agents only: use tls.internal_rpc";
 const NOT_CONFIGURABLE: &str = "Consul also accepts and ignores it";
 const NO_AUTO_CONFIG: &str = "this version cannot distribute configuration with a JWT: write it to the client's file, and use auto_encrypt { tls = true } for its certificate, which servers issue with auto_encrypt { allow_tls = true }";
@@ -69,8 +69,8 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("acl_token", Renamed("acl.tokens.default")),
     ("acl_ttl", Renamed("acl.token_ttl")),
     ("addresses.dns", Used),
-    ("addresses.grpc", Warned(NO_GRPC)),
-    ("addresses.grpc_tls", Warned(NO_GRPC)),
+    ("addresses.grpc", Used),
+    ("addresses.grpc_tls", Used),
     ("addresses.http", Used),
     ("addresses.https", Used),
     ("advertise_addr", Used),
@@ -118,8 +118,8 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("config_entries.bootstrap", Used),
     ("connect.ca_config", Used),
     ("connect.ca_provider", Used),
-    ("connect.enable_mesh_gateway_wan_federation", Warned(NO_GRPC)),
-    ("connect.enable_serverless_plugin", Warned(NO_GRPC)),
+    ("connect.enable_mesh_gateway_wan_federation", Warned(NO_GATEWAY_FEDERATION)),
+    ("connect.enable_serverless_plugin", Warned("this version has no Envoy extensions")),
     ("connect.enabled", Used),
     ("connect.proxy", Warned(NO_MANAGED_PROXIES)),
     ("connect.proxy_defaults", Warned(NO_MANAGED_PROXIES)),
@@ -129,7 +129,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("consul", Ignored(NOT_CONFIGURABLE)),
     ("data_dir", Used),
     ("datacenter", Used),
-    ("default_intention_policy", Refused(NO_FILTER)),
+    ("default_intention_policy", Used),
     ("default_query_time", Used),
     ("disable_anonymous_signature", AlwaysOn(NO_UPDATE_CHECK)),
     ("disable_coordinates", Used),
@@ -225,18 +225,18 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("non_voting_server", Warned(ENTERPRISE)),
     ("partition", Warned(ENTERPRISE)),
     ("peering", Warned(UNSUPPORTED)),
-    ("performance.grpc_keepalive_interval", Warned(NO_GRPC)),
-    ("performance.grpc_keepalive_timeout", Warned(NO_GRPC)),
+    ("performance.grpc_keepalive_interval", Used),
+    ("performance.grpc_keepalive_timeout", Used),
     ("performance.leave_drain_time", Used),
     ("performance.raft_multiplier", Used),
     ("performance.request_threads", Used),
     ("performance.rpc_hold_timeout", Used),
     ("pid_file", Used),
     ("ports.dns", Used),
-    ("ports.expose_max_port", Warned(NO_GRPC)),
-    ("ports.expose_min_port", Warned(NO_GRPC)),
-    ("ports.grpc", Warned(NO_GRPC)),
-    ("ports.grpc_tls", Warned(NO_GRPC)),
+    ("ports.expose_max_port", Used),
+    ("ports.expose_min_port", Used),
+    ("ports.grpc", Used),
+    ("ports.grpc_tls", Used),
     ("ports.http", Used),
     ("ports.https", Used),
     ("ports.proxy_max_port", Warned(NO_MANAGED_PROXIES)),
@@ -247,8 +247,8 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("ports.sidecar_max_port", Used),
     ("ports.sidecar_min_port", Used),
     ("primary_datacenter", Used),
-    ("primary_gateways", Warned(NO_GRPC)),
-    ("primary_gateways_interval", Warned(NO_GRPC)),
+    ("primary_gateways", Warned(NO_GATEWAY_FEDERATION)),
+    ("primary_gateways_interval", Warned(NO_GATEWAY_FEDERATION)),
     ("protocol", Warned(UNSUPPORTED)),
     ("quorum_recovery.cluster_id", Used),
     ("quorum_recovery.last_log_index", Used),
@@ -345,7 +345,16 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("tls.defaults.verify_incoming", Used),
     ("tls.defaults.verify_outgoing", Used),
     ("tls.defaults.verify_server_hostname", Used),
-    ("tls.grpc", Warned(NO_GRPC)),
+    ("tls.grpc.ca_file", Used),
+    ("tls.grpc.ca_path", Used),
+    ("tls.grpc.cert_file", Used),
+    ("tls.grpc.key_file", Used),
+    ("tls.grpc.tls_cipher_suites", Used),
+    ("tls.grpc.tls_min_version", Used),
+    ("tls.grpc.use_auto_cert", Used),
+    ("tls.grpc.verify_incoming", Used),
+    ("tls.grpc.verify_outgoing", Warned("the agent opens no gRPC connections")),
+    ("tls.grpc.verify_server_hostname", Warned(ONLY_RPC)),
     ("tls.https.ca_file", Used),
     ("tls.https.ca_path", Used),
     ("tls.https.cert_file", Used),
@@ -392,5 +401,5 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("version_metadata", Ignored(NOT_CONFIGURABLE)),
     ("version_prerelease", Ignored(NOT_CONFIGURABLE)),
     ("watches", Used),
-    ("xds", Warned(NO_GRPC)),
+    ("xds", Warned("proxies get every change at once, without a rate limit")),
 ];

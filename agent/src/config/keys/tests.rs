@@ -15,6 +15,16 @@ fn loaded(more: &str) -> (Config, Vec<String>) {
 #[test]
 fn table_is_sorted_and_knows_exactly_the_keys_that_are_read() {
     assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));
+    // Only a flag, and fields that the blocks of `tls` share.
+    let not_keys = [
+        "dev",
+        "tls.defaults.use_auto_cert",
+        "tls.grpc.verify_outgoing",
+        "tls.grpc.verify_server_hostname",
+        "tls.https.use_auto_cert",
+        "tls.https.verify_server_hostname",
+        "tls.internal_rpc.use_auto_cert",
+    ];
     let mut read = Vec::new();
     Layer::default().list_keys("", &mut read);
     let read: BTreeSet<String> = read
@@ -24,8 +34,7 @@ fn table_is_sorted_and_knows_exactly_the_keys_that_are_read() {
             "config_entries" => "config_entries.bootstrap".to_owned(),
             _ => key,
         })
-        // Only a flag, and a field that the blocks of `tls` share.
-        .filter(|key| !["dev", "tls.https.verify_server_hostname"].contains(&key.as_str()))
+        .filter(|key| !not_keys.contains(&key.as_str()))
         .collect();
     let used = KEYS.iter().filter(|(_, effect)| *effect == Used);
     let used: BTreeSet<String> = used.map(|(key, _)| (*key).to_owned()).collect();
@@ -97,7 +106,7 @@ fn enterprise_keys_only_cause_a_warning() {
 #[test]
 fn protective_keys_are_refused_and_those_that_are_off_are_not_noticed() {
     let text = r#"{"read_replica": true, "snapshot_agent": {"a": 1}, "server": true,
-                   "ports": {"grpc": 8502, "http": 1}, "Default_Intention_policy": "deny",
+                   "ports": {"proxy_min_port": 8502, "http": 1}, "Unix_Sockets": {"mode": "0600"},
                    "limits": {"rpc_client_timeout": "9s", "kv_max_value_size": 1}}"#;
     let mut root = document::parse_json(text).unwrap();
     let found = apply(&mut root).unwrap().into_iter();
@@ -107,8 +116,8 @@ fn protective_keys_are_refused_and_those_that_are_off_are_not_noticed() {
     let wanted = [
         ("read_replica", false),
         ("snapshot_agent", false),
-        ("ports.grpc", false),
-        ("default_intention_policy", true),
+        ("ports.proxy_min_port", false),
+        ("unix_sockets", true),
         ("limits.rpc_client_timeout", false),
     ];
     assert_eq!(
@@ -121,7 +130,7 @@ fn protective_keys_are_refused_and_those_that_are_off_are_not_noticed() {
     let left: Vec<_> = left.iter().map(|entry| entry.key.as_str()).collect();
     assert_eq!(left, ["server", "ports", "limits"]);
 
-    let off = r#"{"read_replica": false, "enable_syslog": false, "ports": {"grpc": 0}, "raft_protocol": 3,
+    let off = r#"{"read_replica": false, "enable_syslog": false, "ports": {"proxy_min_port": 0}, "raft_protocol": 3,
                   "disable_update_check": true, "watches": [], "version": "1.19.0"}"#;
     let mut root = document::parse_json(off).unwrap();
     assert_eq!(apply(&mut root), Ok(Vec::new()));

@@ -55,7 +55,7 @@ fn general() -> Vec<(&'static str, Value, Expected)> {
         ("check_update_interval", json!("1m"), Read),
         ("client_addr", json!("127.0.0.1"), Read),
         ("datacenter", json!("dc2"), Read),
-        ("default_intention_policy", json!("deny"), Refused),
+        ("default_intention_policy", json!("deny"), Read),
         ("default_query_time", json!("1m"), Read),
         ("disable_anonymous_signature", json!(false), Warned),
         ("disable_coordinates", json!(true), Read),
@@ -141,8 +141,8 @@ fn general() -> Vec<(&'static str, Value, Expected)> {
 fn blocks() -> Vec<(&'static str, Value, Expected)> {
     vec![
         ("addresses.dns", json!("127.0.0.1"), Read),
-        ("addresses.grpc", json!("127.0.0.1"), Warned),
-        ("addresses.grpc_tls", json!("127.0.0.1"), Warned),
+        ("addresses.grpc", json!("127.0.0.1"), Read),
+        ("addresses.grpc_tls", json!("127.0.0.1"), Read),
         ("addresses.http", json!("127.0.0.1"), Read),
         ("addresses.https", json!("127.0.0.1"), Read),
         ("autopilot.cleanup_dead_servers", json!(false), Read),
@@ -210,16 +210,16 @@ fn blocks() -> Vec<(&'static str, Value, Expected)> {
         ("limits.txn_max_req_len", json!(1000), Read),
         ("locality", json!({"region": "x"}), Warned),
         ("peering", json!({"enabled": true}), Warned),
-        ("performance.grpc_keepalive_interval", json!("1s"), Warned),
-        ("performance.grpc_keepalive_timeout", json!("1s"), Warned),
+        ("performance.grpc_keepalive_interval", json!("1s"), Read),
+        ("performance.grpc_keepalive_timeout", json!("1s"), Read),
         ("performance.leave_drain_time", json!("1s"), Read),
         ("performance.raft_multiplier", json!(1), Read),
         ("performance.rpc_hold_timeout", json!("1s"), Read),
         ("ports.dns", json!(1), Read),
-        ("ports.expose_max_port", json!(1), Warned),
-        ("ports.expose_min_port", json!(1), Warned),
-        ("ports.grpc", json!(1), Warned),
-        ("ports.grpc_tls", json!(1), Warned),
+        ("ports.expose_max_port", json!(21600), Read),
+        ("ports.expose_min_port", json!(21600), Read),
+        ("ports.grpc", json!(1), Read),
+        ("ports.grpc_tls", json!(1), Read),
         ("ports.http", json!(1), Read),
         ("ports.https", json!(1), Read),
         ("ports.proxy_max_port", json!(1), Warned),
@@ -372,7 +372,8 @@ fn unused() -> Vec<(&'static str, Value, Expected)> {
         ("telemetry.enable_deprecated_names", json!(false), Warned),
         ("telemetry.statsite_prefix", json!("x"), Deprecated),
         ("tls.defaults.use_auto_cert", json!(true), Warned),
-        ("tls.grpc", json!({"use_auto_cert": true}), Warned),
+        ("tls.grpc.verify_outgoing", json!(true), Warned),
+        ("tls.grpc.verify_server_hostname", json!(true), Warned),
         ("tls.https.use_auto_cert", json!(true), Warned),
         ("tls.https.verify_server_hostname", json!(true), Warned),
         ("tls.internal_rpc.use_auto_cert", json!(true), Warned),
@@ -467,7 +468,8 @@ fn every_key_without_a_meaning_of_its_own_is_tested() {
 /// What a reload changes, and what it leaves to a restart, when a configuration with certificates gets another value.
 fn diff_of(key: &str, value: Value) -> Diff {
     let files = json!({"ca_file": "ca", "cert_file": "cert", "key_file": "key"});
-    let mut root = json!({"data_dir": "/d", "tls": {"defaults": files}});
+    let mut root =
+        json!({"data_dir": "/d", "ports": {"grpc_tls": 8503}, "tls": {"defaults": files}});
     let load = |root: &Value| {
         load_text("a.json", &root.to_string())
             .expect("valid")

@@ -27,12 +27,19 @@ async fn mesh_instances_gateways_and_virtual_addresses_are_found() {
     dns.web("g", "10.0.0.2", gateway, CheckStatus::Passing);
     let sick = mesh_service("ingress-gateway", "in", 8081, "");
     dns.web("s", "10.0.0.3", sick, CheckStatus::Critical);
-    let entry = json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": [{"Port": 8080, "Services": [{"Name": "web"}]}]});
-    let entry = Box::new(agent_state::entries::read(entry).unwrap());
-    dns.apply(Command::CheckedEntry(ConfigEntryCommand::Set {
-        entry,
-        cas: None,
-    }));
+    let edge = mesh_service("api-gateway", "edge", 8443, "");
+    dns.web("e", "10.0.0.4", edge, CheckStatus::Passing);
+    for entry in [
+        json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": [{"Port": 8080, "Services": [{"Name": "web"}]}]}),
+        json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [{"Name": "l", "Port": 80, "Protocol": "tcp"}]}),
+        json!({"Kind": "tcp-route", "Name": "r", "Parents": [{"Name": "edge"}], "Services": [{"Name": "web"}]}),
+    ] {
+        let entry = Box::new(agent_state::entries::read(entry).unwrap());
+        dns.apply(Command::CheckedEntry(ConfigEntryCommand::Set {
+            entry,
+            cas: None,
+        }));
+    }
 
     let addresses = async |name: &str| {
         let answer = dns.ask(name, RecordType::A).await;
@@ -42,6 +49,7 @@ async fn mesh_instances_gateways_and_virtual_addresses_are_found() {
     assert_eq!(addresses("web.connect.consul.").await, ["10.0.0.1"]);
     assert_eq!(addresses("web.connect.dc1.consul.").await, ["10.0.0.1"]);
     assert_eq!(addresses("web.ingress.consul.").await, ["10.0.0.2"]);
+    assert_eq!(addresses("web.api-gateway.consul.").await, ["10.0.0.4"]);
     assert_eq!(addresses("web.virtual.consul.").await, ["240.0.0.1"]);
     assert_eq!(addresses("WEB.virtual.dc1.dc.consul.").await, ["240.0.0.1"]);
     for (name, port) in [
@@ -62,6 +70,7 @@ async fn mesh_instances_gateways_and_virtual_addresses_are_found() {
         "db.virtual.consul.",
         "db.connect.consul.",
         "db.ingress.consul.",
+        "db.api-gateway.consul.",
         "a.web.connect.consul.",
         "connect.consul.",
     ] {

@@ -9,6 +9,9 @@ use crate::http::{Api, Server};
 use crate::node::{Consistency, Reply};
 use agent_state::{ANONYMOUS_SECRET, GraphQuery, Query};
 
+pub(in crate::http) const INDEX: &str = "X-Consul-Index";
+pub(in crate::http) const FILTERED_BY_ACLS: &str = "X-Consul-Results-Filtered-By-Acls";
+
 /// The response headers that all reads share.
 pub(in crate::http) struct Headers {
     pub(super) index: u64,
@@ -87,7 +90,7 @@ impl Headers {
     pub(in crate::http) fn add_to(self, mut response: Response) -> Response {
         let known = if self.known_leader { "true" } else { "false" };
         response.headers.extend([
-            ("X-Consul-Index", Value::Number(self.index)),
+            (INDEX, Value::Number(self.index)),
             ("X-Consul-Knownleader", Value::Static(known)),
             ("X-Consul-Lastcontact", Value::Number(self.last_contact)),
             ("X-Consul-Query-Backend", Value::Static("blocking-query")),
@@ -96,7 +99,7 @@ impl Headers {
             response.set("X-Consul-Translate-Addresses", Value::Static("true"));
         }
         if self.filtered && !self.anonymous {
-            response.set("X-Consul-Results-Filtered-By-Acls", Value::Static("true"));
+            response.set(FILTERED_BY_ACLS, Value::Static("true"));
         }
         if self.has_effective {
             response.set(

@@ -15,7 +15,7 @@ use crate::http::error::Error;
 use crate::http::request::{Params, Request};
 use crate::http::response::{Body, Response, Value, empty};
 use crate::http::result_filter::ResultFilter;
-use crate::http::{Api, Server};
+use crate::http::{Api, Server, Settings};
 use agent_acl::{Access, Resource};
 use agent_gossip::{JoinError, Member};
 use agent_state::filter::schema;
@@ -30,6 +30,8 @@ struct SelfView<'a> {
     member: MemberView,
     stats: BTreeMap<String, BTreeMap<String, String>>,
     meta: BTreeMap<String, String>,
+    #[serde(rename = "xDS", skip_serializing_if = "Option::is_none")]
+    xds: Option<serde_json::Value>,
 }
 
 #[derive(Serialize)]
@@ -100,8 +102,19 @@ pub(crate) fn self_<A: Api>(server: &Server<A>, request: &Request) -> Response {
         member: MemberView::of(&server.api().local_member()),
         stats: server.api().info(),
         meta: server.api().meta(),
+        xds: xds_view(settings),
     };
     server.json(&request.params, &view)
+}
+
+/// Where proxies connect, and the supported versions of Envoy; `None` without gRPC.
+fn xds_view(settings: &Settings) -> Option<serde_json::Value> {
+    let number = |port: Option<u16>| port.map_or(-1, i32::from);
+    Some(serde_json::json!({
+        "SupportedProxies": {"envoy": agent_xds::ENVOY_VERSIONS},
+        "Port": settings.grpc_tls_port.or(settings.grpc_port)?,
+        "Ports": {"Plaintext": number(settings.grpc_port), "TLS": number(settings.grpc_tls_port)},
+    }))
 }
 
 /// `GET /v1/agent/members`.
@@ -174,7 +187,8 @@ pub(crate) async fn force_leave<A: Api>(
 
 /// `PUT /v1/agent/reload`: reloads the configuration files.
 pub(crate) fn reload<A: Api>(server: &Server<A>) -> Result<Response, Error> {
-    server.process().reload().map_err(Error::internal)?;
+    let reloaded = server.process().reload();
+    reloaded.map_err(|error| Error::internal(error.to_string()))?;
     Ok(empty(StatusCode::OK))
 }
 

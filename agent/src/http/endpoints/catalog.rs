@@ -2,8 +2,9 @@
 
 pub(crate) mod bodies;
 mod check_definition;
+mod service_names;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures::future::ready;
 
@@ -23,6 +24,7 @@ use agent_state::{
     Answer, Command, Deregister, Node, Query, ServiceHealth, ServiceNode, ServicesOfNode,
 };
 use bodies::{Deregistration, Registration};
+pub(crate) use service_names::services;
 
 /// `GET /v1/catalog/datacenters`: known datacenters, nearest first.
 pub(crate) async fn datacenters<A: Api>(
@@ -58,52 +60,8 @@ fn show_nodes<A: Api>(
         };
         let near = NearSort::from_params(server, &params).await?;
         near.sort(&mut nodes, |node| &node.node);
-        Ok(headers.add_to(server.list(&params, filter, nodes, |node, out| out.push(node))))
+        Ok(headers.add_to(server.catalog_list(&params, filter, nodes, |node, out| out.push(node))))
     })
-}
-
-/// `GET /v1/catalog/services`: service names with their tags. The filter applies to instances.
-pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
-    let params = request.params;
-    let parsed = ResultFilter::from_params(&params, &schema::SERVICE_NODE).map(|filter| {
-        let meta = node_meta(&params);
-        let query = match filter.matches_all() {
-            true => Query::Services { meta },
-            false => Query::Instances { meta },
-        };
-        (query, filter)
-    });
-    read_and_render(
-        server,
-        params,
-        parsed,
-        Some(Shape::ServiceNames),
-        show_services,
-    )
-}
-
-fn show_services<A: Api>(
-    server: &Server<A>,
-    params: Params,
-    filter: ResultFilter,
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let response = match &answer {
-        Answer::Services(services) => server.json(&params, services),
-        Answer::ServiceNodes(instances) => {
-            let mut names: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-            for entry in instances {
-                if filter.matches(&CatalogService::of(entry)) {
-                    let tags = names.entry(&entry.service.service).or_default();
-                    tags.extend(entry.service.tags.iter().map(String::as_str));
-                }
-            }
-            server.json(&params, &names)
-        }
-        _ => return Box::pin(ready(Err(unexpected()))),
-    };
-    Box::pin(ready(Ok(headers.add_to(response))))
 }
 
 /// `GET /v1/catalog/service/NAME`: the instances of a service.
@@ -195,7 +153,7 @@ fn show_instances<A: Api>(
         near.sort(&mut found, |entry| &entry.node.node);
         let meta = node_meta(&params);
         found.retain(|entry| has_meta(&entry.node, &meta));
-        let response = server.list(&params, filter, found, |entry, out| {
+        let response = server.catalog_list(&params, filter, found, |entry, out| {
             out.push(&CatalogService::of(entry))
         });
         Ok(headers.add_to(response))

@@ -7,15 +7,19 @@ use crate::http::blocking::{check_scope, read};
 use crate::http::error::Error;
 use crate::http::json;
 use crate::http::request::Request;
-use crate::http::response::Response;
+use crate::http::response::{Response, Value};
 use crate::http::result_filter::ResultFilter;
 use crate::http::{Api, Server};
-use agent_state::entries;
+use agent_state::entries::{self, ConfigEntry};
 use agent_state::filter::schema::Schema;
 use agent_state::{Answer, Command, ConfigEntryCommand, Outcome, Query};
 
 /// The filter schema: any field, because each kind has its own.
 static ANY: Schema = Schema::Any;
+
+/// Most warnings about an entry, and the length of each. Proxies limit the size of headers.
+const WARNINGS_MAX: usize = 8;
+const WARNING_CHARS_MAX: usize = 250;
 
 /// `PUT /v1/config`: writes a config entry.
 pub(crate) async fn apply<A: Api>(
@@ -34,9 +38,30 @@ pub(crate) async fn apply<A: Api>(
         Some(_) => request.params.number("cas")?,
         None => None,
     };
+    let (kind, name, warning) = (entry.kind.clone(), entry.name.clone(), warning(&entry));
     let entry = Box::new(entry);
     let written = change(server, ConfigEntryCommand::Set { entry, cas }).await?;
-    Ok(server.json(&request.params, &written))
+    let mut response = server.json(&request.params, &written);
+    if written && !warning.is_empty() {
+        tracing::warn!(target: "http", "config entry {kind} {name:?}: {warning}");
+        response.set("X-Consul-Config-Warning", Value::Text(warning));
+    }
+    Ok(response)
+}
+
+/// The fields of an entry that proxies do not apply, as the value of a header; empty if there are none.
+fn warning(entry: &ConfigEntry) -> String {
+    let mut all = agent_xds::entry_warnings(&entries::body(entry));
+    if all.len() > WARNINGS_MAX {
+        let more = all.split_off(WARNINGS_MAX).len();
+        all.push(format!("{more} more fields are not applied"));
+    }
+    let printable = |warning: &String| -> String {
+        let letters = warning.chars().take(WARNING_CHARS_MAX);
+        let is_safe = |letter: char| matches!(letter, ' '..='~') && letter != ';';
+        letters.map(|c| if is_safe(c) { c } else { '?' }).collect()
+    };
+    all.iter().map(printable).collect::<Vec<_>>().join("; ")
 }
 
 /// `/v1/config/KIND` and `/v1/config/KIND/NAME`: lists, reads or deletes config entries.

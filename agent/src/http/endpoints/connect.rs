@@ -339,8 +339,11 @@ pub(crate) async fn authorize<A: Api>(
     let (decision, headers) = decide(server, &request.params, &source, target).await?;
     let (authorized, reason) = match decision {
         None => (
-            server.settings().default_policy == "allow",
-            "Default behavior configured by ACLs".to_owned(),
+            server.settings().intentions_allow_by_default,
+            match server.settings().has_intention_policy {
+                true => "Default intention policy".to_owned(),
+                false => "Default behavior configured by ACLs".to_owned(),
+            },
         ),
         Some(decision) if decision.has_permissions => (
             false,

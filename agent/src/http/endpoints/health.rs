@@ -85,7 +85,7 @@ fn show_checks<A: Api>(
         let near = NearSort::from_params(server, &params).await?;
         near.sort(&mut found, |check| &check.node);
         Ok(
-            headers.add_to(server.list(&params, filter, found, |check, out| {
+            headers.add_to(server.catalog_list(&params, filter, found, |check, out| {
                 out.push(&CheckView::of(check))
             })),
         )
@@ -176,7 +176,7 @@ fn show_instances<A: Api>(
         if !meta.is_empty() {
             found.retain(|entry| has_meta(&entry.node, &meta));
         }
-        let response = server.list(&params, filter, found, |entry, out| {
+        let response = server.catalog_list(&params, filter, found, |entry, out| {
             out.push(&HealthView::of(entry))
         });
         Ok(headers.add_to(response))

@@ -235,8 +235,7 @@ async fn check<A: Api>(server: &Server<A>, request: &Request) -> Result<Response
     struct Checked {
         allowed: bool,
     }
-    // Where nothing is said of two services, it is as where no rule says anything of a token.
-    let by_default = server.settings().default_policy == "allow";
+    let by_default = server.settings().intentions_allow_by_default;
     let allowed = decision.map_or(by_default, |decision| decision.allowed);
     Ok(server.json(params, &Checked { allowed }))
 }

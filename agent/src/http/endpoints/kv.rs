@@ -116,7 +116,7 @@ fn get<A: Api>(
         let params = &request.params;
         let response = match answer {
             Answer::Kv(Some(entry)) if params.has("raw") => raw(&entry),
-            Answer::Kv(Some(entry)) => server.json(params, &[entry]),
+            Answer::Kv(Some(entry)) => server.compact_json(params, std::slice::from_ref(&entry)),
             _ => empty(StatusCode::NOT_FOUND),
         };
         Ok(headers.add_to(response))

@@ -47,16 +47,18 @@ fn show_nodes<A: Api>(
     let shown = infos(answer).map(|infos| {
         let versions = Versions::of(server, &params);
         let response = match params.has("summary") {
-            false => server.list(&params, filter, infos, move |info, out| {
+            false => server.catalog_list(&params, filter, infos, move |info, out| {
                 out.push(&view(info, &versions))
             }),
             // The filter applies to the whole node.
-            true => server.list(&params, ResultFilter::default(), infos, move |info, out| {
-                let whole = view(info, &versions);
-                if filter.matches(&whole) {
-                    out.push(&whole.summary());
-                }
-            }),
+            true => {
+                server.catalog_list(&params, ResultFilter::default(), infos, move |info, out| {
+                    let whole = view(info, &versions);
+                    if filter.matches(&whole) {
+                        out.push(&whole.summary());
+                    }
+                })
+            }
         };
         headers.add_to(response)
     });

@@ -36,6 +36,27 @@ async fn deleting_what_does_not_exist_is_answered_with_404() {
 }
 
 #[tokio::test]
+async fn creating_an_auth_method_again_replaces_it_and_keeps_its_rules() {
+    let bench = TestServer::with_acls();
+    let method = |description: &str| {
+        let config = json!({"JWKSURL": "https://127.0.0.1:1"});
+        json!({"Name": "ci", "Type": "jwt", "Description": description, "Config": config})
+            .to_string()
+    };
+    let first = bench.put("/v1/acl/auth-method", method("old")).await.json();
+    let rule = json!({"AuthMethod": "ci", "BindType": "service", "BindName": "web"});
+    let rule = bench.put("/v1/acl/binding-rule", rule.to_string()).await;
+    assert_eq!(rule.status, 200, "{rule:?}");
+    let again = bench.put("/v1/acl/auth-method", method("new")).await;
+    assert_eq!(again.status, 200, "{again:?}");
+    let stored = bench.get("/v1/acl/auth-method/ci").await.json();
+    assert_eq!(stored["Description"], "new");
+    assert_eq!(stored["CreateIndex"], first["CreateIndex"]);
+    let rules = bench.get("/v1/acl/binding-rules").await.json();
+    assert_eq!(rules[0]["BindName"], "web");
+}
+
+#[tokio::test]
 async fn policies_are_listed_by_name() {
     let bench = TestServer::with_acls();
     for name in ["zoo", "Mouse", "ant"] {

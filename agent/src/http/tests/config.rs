@@ -209,3 +209,53 @@ async fn config_entries_are_part_of_a_snapshot() {
         bench.fake.shared.load().index_of(&query)
     );
 }
+
+#[tokio::test]
+async fn the_status_of_a_route_follows_other_entries_and_is_never_stored() {
+    let bench = speaking_http().await;
+    let route = json!({"Kind": "http-route", "Name": "r", "Parents": [{"Name": "edge"}], "Rules": [{"Services": [{"Name": "web"}]}]});
+    let written = bench.put("/v1/config", route.to_string()).await;
+    assert_eq!(written.header("x-consul-config-warning"), "");
+    let reason = |route: &Value| route["Status"]["Conditions"][1]["Reason"].clone();
+    let first = bench.get("/v1/config/http-route/r").await;
+    assert_eq!(reason(&first.json()), "GatewayNotFound");
+
+    let gateway = json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [{"Name": "l", "Port": 80, "Protocol": "http"}]});
+    let path = format!("/v1/config/http-route/r?index={}&wait=10m", first.index());
+    let (woken, _) = tokio::join!(
+        bench.get(&path),
+        bench.put("/v1/config", gateway.to_string())
+    );
+    assert_eq!(reason(&woken.json()), "Bound");
+
+    let index = first.json()["ModifyIndex"].clone();
+    let path = format!("/v1/config?cas={index}");
+    bench
+        .put(&path, woken.json().to_string())
+        .await
+        .is(200, "true");
+    let listed = bench.get("/v1/config/http-route").await.json();
+    assert_eq!(listed, json!([woken.json()]));
+    assert_eq!(listed[0]["ModifyIndex"], index);
+    // What other datacenters replicate.
+    let all = bench.get("/v1/config/?filter=Name%20==%20r").await.json();
+    assert_eq!(all[0]["Status"], json!({"Conditions": null}));
+}
+
+#[tokio::test]
+async fn fields_that_proxies_do_not_apply_are_named_in_a_header_of_bounded_size() {
+    let bench = TestServer::new();
+    let extensions = vec![json!({"Name": "builtin/lua"}); 100];
+    let entry = json!({"Kind": "service-defaults", "Name": "web", "EnvoyExtensions": extensions});
+    let written = bench.put("/v1/config", entry.to_string()).await;
+    written.is(200, "true");
+    let warning = written.header("x-consul-config-warning");
+    assert!(
+        warning.starts_with("EnvoyExtensions[0] is skipped"),
+        "{warning}"
+    );
+    assert!(
+        warning.ends_with("; 92 more fields are not applied"),
+        "{warning}"
+    );
+}

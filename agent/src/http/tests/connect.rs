@@ -19,6 +19,7 @@ pub(super) fn leaf(store: &Store, service: &str) -> Result<(SharedLeaf, bool), N
     let requested = ca::request(&name, root)?;
     let now = Env::real().clock.unix_ms();
     let place = ca::SigningScope {
+        is_ingress: false,
         datacenter: "dc1",
         domain: "consul",
     };
@@ -268,6 +269,23 @@ async fn a_certificate_is_shown_as_consul_shows_it() {
     assert!(calls[1].starts_with("leaf web 8 "), "{calls:?}");
     let missing = bench.get("/v1/agent/connect/ca/leaf/").await;
     missing.is(400, "Missing service name");
+}
+
+#[tokio::test]
+async fn a_source_outside_of_this_cluster_does_not_allow_the_local_service() {
+    let bench = TestServer::new();
+    for field in ["Peer", "SamenessGroup", "Namespace", "Partition"] {
+        let sources = json!([{"Name": "web", field: "other", "Action": "allow"}, {"Name": "*", "Action": "deny"}]);
+        let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
+        bench
+            .put("/v1/config", entry.to_string())
+            .await
+            .is(200, "true");
+        let uri = spiffe::of_service("any.consul", "dc1", "web");
+        let body = json!({"Target": "db", "ClientCertURI": uri});
+        let answer = bench.send("POST", AUTHORIZE, body.to_string()).await.json();
+        assert_eq!(answer["Authorized"], false, "{field}");
+    }
 }
 
 #[tokio::test]

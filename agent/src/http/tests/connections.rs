@@ -208,7 +208,7 @@ impl Process for ReloadableProcess {
         Value::Null
     }
 
-    fn reload(&self) -> Result<(), String> {
+    fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
         self.0.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

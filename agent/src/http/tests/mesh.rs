@@ -422,3 +422,13 @@ async fn prepared_queries_find_services_through_the_mesh() {
     assert_eq!(port("mesh/execute").await, 20000);
     assert_eq!(port("plain/execute?connect=true").await, 20000);
 }
+
+#[tokio::test]
+async fn proxy_defaults_always_show_access_logs() {
+    let bench = TestServer::with_acls();
+    let entry = json!({"Kind": "proxy-defaults", "Name": "global"});
+    let written = bench.put("/v1/config", entry.to_string()).await;
+    written.is(200, "true");
+    let shown = bench.get("/v1/config/proxy-defaults/global").await.json();
+    assert_eq!(shown["AccessLogs"], json!({}));
+}

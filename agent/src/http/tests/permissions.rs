@@ -7,7 +7,7 @@ const WEB: &str = r#"{"ID":"web1","Name":"web","Check":{"TTL":"1h"}}"#;
 
 impl TestServer {
     /// Gives these rules to the token of every request.
-    fn grant(&self, rules: &str) {
+    pub(super) fn grant(&self, rules: &str) {
         let granted = TokenRules {
             accessor: Uuid::from_u128(0xab),
             rules: vec![rules.to_owned()],
@@ -120,6 +120,7 @@ async fn intentions_decide_also_where_the_token_does_not_see_them() {
     let bench = TestServer::with(Settings {
         acl: true,
         default_policy: "deny",
+        intentions_allow_by_default: false,
         ..settings()
     });
     let put = async |source: &str, destination: &str, action: &str| {

@@ -197,7 +197,11 @@ fn a_member_takes_its_name_over_from_a_node_that_is_gone() {
         let successor = with_id(&member(1, "consul", status), 50);
         assert_eq!(settle(&mut store, &[successor]), 2);
         assert_eq!(node_id(&store, "N1"), Some(50));
-        assert_eq!(store.sessions().count(), 0, "they depended on the old node");
+        assert_eq!(
+            store.query(&Query::Sessions).rows(),
+            0,
+            "they depended on the old node"
+        );
     }
 }
 

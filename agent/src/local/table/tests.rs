@@ -12,6 +12,8 @@ use agent_state::{
     VirtualIpCommand,
 };
 
+mod exposed;
+
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn service(value: Value) -> ServiceDefinition {
@@ -34,6 +36,7 @@ impl TestTable {
             discard_output: false,
             update_interval: 5 * MINUTE,
             acl_enabled: false,
+            expose_ports: Some((21500, 21502)),
         };
         let (table, store) = (Table::new(settings), Store::default());
         let now = Instant::now();

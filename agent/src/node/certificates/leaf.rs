@@ -10,16 +10,49 @@ use super::certify::AUTO_ENCRYPT_DISABLED;
 use crate::ca::{self, Leaf, SharedLeaf, Signed, Update, spiffe};
 use crate::node::{Consistency, Error, Node, ReadOptions, Server};
 use crate::rpc::{Answer, Request};
+use agent_acl::{Access, Resource};
 use agent_env::with_jitter;
 use agent_raft::run_blocking;
-use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query};
+use agent_state::entries::gateways::{API, INGRESS};
+use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query, Store};
 
 /// Pause after a failed renewal while the old certificate is still valid, plus a random time of up to the same length:
 /// all agents of a cluster renew at about the same time when the root has changed.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
+/// Longest wait of a [`LeafWatch`], and so of its blocking query for the roots.
+const WATCH_TIME: Duration = Duration::from_secs(300);
+
+/// Pause of a [`LeafWatch`] after each certificate. A new one is due at once while a server that lags shows the old root.
+const WATCH_PAUSE: Duration = Duration::from_secs(1);
+
 /// Attempts per change, because each one fails if another change of the authority is applied first.
 const ATTEMPTS_MAX: usize = 5;
+
+/// Follows the certificate of a service through its renewals.
+pub(crate) struct LeafWatch {
+    service: String,
+    hosts: Vec<String>,
+    /// Held, so that the cache keeps it.
+    slot: ca::Slot,
+    /// Of the certificate that was returned last.
+    index: u64,
+}
+
+impl LeafWatch {
+    /// The first certificate at once, and each further one when it has been issued. `node` must be allowed to write the
+    /// service.
+    pub(crate) async fn next(&mut self, node: &Node) -> Result<SharedLeaf, Error> {
+        node.need(Resource::Service, &self.service, Access::Write)
+            .await?;
+        if self.index > 0 {
+            sleep(WATCH_PAUSE).await;
+        }
+        let (leaf, _) = node.leaf_of(self, WATCH_TIME).await?;
+        self.index = leaf.index;
+        Ok(leaf)
+    }
+}
 
 impl From<ca::Error> for Error {
     fn from(error: ca::Error) -> Self {
@@ -51,14 +84,34 @@ impl Node {
         min_index: u64,
         wait: Duration,
     ) -> Result<(SharedLeaf, bool), Error> {
+        let watch = LeafWatch {
+            index: min_index,
+            ..self.watch_leaf(service, &[])
+        };
+        self.leaf_of(&watch, wait).await
+    }
+
+    /// Starts to follow the certificate of a service. An ingress gateway's may be valid for host names, too.
+    pub(crate) fn watch_leaf(&self, service: &str, hosts: &[String]) -> LeafWatch {
+        LeafWatch {
+            service: service.to_owned(),
+            hosts: hosts.to_vec(),
+            slot: self.inner.leaves.slot(service, hosts),
+            index: 0,
+        }
+    }
+
+    async fn leaf_of(
+        &self,
+        watch: &LeafWatch,
+        wait: Duration,
+    ) -> Result<(SharedLeaf, bool), Error> {
         let until = Instant::now() + wait;
         let mut roots = self.ca_roots(0, Duration::ZERO).await;
         loop {
-            let (leaf, known) = self
-                .cached_or_new_leaf(service, roots.as_ref().ok())
-                .await?;
+            let (leaf, known) = self.cached_or_new_leaf(watch, roots.as_ref().ok()).await?;
             let now = Instant::now();
-            if leaf.index > min_index || now >= until {
+            if leaf.index > watch.index || now >= until {
                 return Ok((leaf, known));
             }
             let now_ms = self.inner.env.clock.unix_ms();
@@ -105,11 +158,16 @@ impl Node {
     /// stays in use while it is valid.
     async fn cached_or_new_leaf(
         &self,
-        service: &str,
+        watch: &LeafWatch,
         roots: Option<&(CaRoots, u64)>,
     ) -> Result<(SharedLeaf, bool), Error> {
         let env = &self.inner.env;
-        let slot = self.inner.leaves.slot(service);
+        let LeafWatch {
+            service,
+            hosts,
+            slot,
+            ..
+        } = watch;
         // Concurrent callers wait here and then find the new certificate in the cache.
         let mut cached = slot.lock().await;
         let now_ms = env.clock.unix_ms();
@@ -118,7 +176,7 @@ impl Node {
         {
             return Ok((leaf.clone(), true));
         }
-        match self.new_leaf(service, roots).await {
+        match self.new_leaf(service, hosts, roots).await {
             Ok((private_key, signed)) => {
                 let before = cached.as_ref().map_or(0, |leaf| leaf.index);
                 let made_ms = env.clock.unix_ms();
@@ -147,6 +205,7 @@ impl Node {
     async fn new_leaf(
         &self,
         service: &str,
+        hosts: &[String],
         roots: Option<&(CaRoots, u64)>,
     ) -> Result<(String, Signed), Error> {
         let fresh;
@@ -167,13 +226,25 @@ impl Node {
         };
         let domain = spiffe::trust_domain(cluster_id);
         let name = spiffe::of_service(&domain, &self.inner.config.datacenter, service);
-        let requested = ca::request(&name, root)?;
-        let request = Request::SignLeaf(requested.csr.into());
-        match self.call_leader(request).await? {
-            Answer::Signed(signed) => Ok((requested.private_key, *signed)),
+        let requested = ca::request_of_agent(&name, hosts, &[], root)?;
+        Ok((requested.private_key, self.sign_csr(requested.csr).await?))
+    }
+
+    /// Has the leader sign a certificate request (PKCS #10, DER), with the permissions of this handle.
+    pub(crate) async fn sign_csr(&self, csr: Vec<u8>) -> Result<Signed, Error> {
+        match self.call_leader(Request::SignLeaf(csr.into())).await? {
+            Answer::Signed(signed) => Ok(*signed),
             _ => Err(Error::Unknown),
         }
     }
+}
+
+/// Whether a service is a gateway for clients outside the mesh.
+fn has_ingress_entry(store: &Store, service: &str) -> bool {
+    [INGRESS, API].into_iter().any(|kind| {
+        let (kind, name) = (kind.to_owned(), service.to_owned());
+        matches!(store.query(&Query::Entry { kind, name }), agent_state::Answer::Entries(found) if !found.is_empty())
+    })
 }
 
 fn is_due(leaf: &Leaf, now_ms: u64, roots: Option<&CaRoots>) -> bool {
@@ -189,16 +260,20 @@ impl Server {
         }
         let store = self.shared.load();
         let (config, env) = (node.inner.config.clone(), &node.inner.env);
-        let of_agent = matches!(ca::subject_of(csr), Some(ca::Subject::Agent(_)));
+        let subject = ca::subject_of(csr);
+        let of_agent = matches!(subject, Some(ca::Subject::Agent(_)));
         if of_agent && !config.auto_encrypt.allow_tls {
             return Err(Error::Refused(AUTO_ENCRYPT_DISABLED.to_owned()));
         }
+        let is_ingress =
+            matches!(&subject, Some(ca::Subject::Service(name)) if has_ingress_entry(&store, name));
         let settings = ca::current(&store)?;
         let _permit = self.csr_limit.acquire(&settings).await?;
         let by = (env.clock.unix_ms(), env.random.next_u64());
         let csr = csr.to_vec();
         let signed = run_blocking(env.disk.wants_threads(), move || {
             let place = ca::SigningScope {
+                is_ingress,
                 datacenter: &config.datacenter,
                 domain: config.domain.trim_end_matches('.'),
             };

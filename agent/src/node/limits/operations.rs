@@ -202,6 +202,7 @@ impl Operation {
             Query::Instances { .. } => "Internal.ServiceDump",
             Query::Node { .. } | Query::NodeInfos { node: Some(_) } => "Internal.NodeInfo",
             Query::NodeInfos { node: None } => "Internal.NodeDump",
+            Query::ServiceGroup(_) => "Catalog.ListServices",
             Query::ExportedServices => "Internal.ExportedPeeredServices",
             Query::Session { .. } => "Session.Get",
             Query::Sessions => "Session.List",

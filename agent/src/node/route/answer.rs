@@ -9,12 +9,18 @@ use super::super::access::Caller;
 use super::super::{Error, Node, Server};
 use super::read::read_answer;
 use crate::config::Bootstrap;
+use crate::node::limits::ReplyShare;
 use crate::rpc::{self, Answer, Request, Response};
 
 impl Node {
     /// Answers a request that arrived over RPC, until `deadline`. It is never forwarded: the sender finds the leader
-    /// itself.
-    pub(in crate::node) async fn answer(&self, request: Request, deadline: Instant) -> Response {
+    /// itself. A large reply puts its memory into `share`.
+    pub(in crate::node) async fn answer(
+        &self,
+        request: Request,
+        deadline: Instant,
+        share: &ReplyShare,
+    ) -> Response {
         if self.inner.config.is_secondary()
             && let Some(secret) = request.token_to_resolve()
         {
@@ -29,12 +35,17 @@ impl Node {
             request => (Caller::Token("".into()), request),
         };
         let node = self.with_caller(caller).without_rate_limits();
-        node.answer_caller(request, deadline).await
+        node.answer_caller(request, deadline, share).await
     }
 
     /// Answers with the permissions of this handle's caller. Each future is boxed separately, or all would have the
     /// size of the largest one.
-    fn answer_caller(&self, request: Request, deadline: Instant) -> BoxFuture<'_, Response> {
+    fn answer_caller<'a>(
+        &'a self,
+        request: Request,
+        deadline: Instant,
+        share: &'a ReplyShare,
+    ) -> BoxFuture<'a, Response> {
         let Some(server) = &self.inner.server else {
             return at_once(Err(Error::Refused("this node is a client".to_owned())));
         };
@@ -56,7 +67,14 @@ impl Node {
             }),
             Request::Read(query, options) => Box::pin(async move {
                 match server.read_for(&self.caller, &query, &options).await {
-                    Ok(found) => Response(Ok(read_answer(found.reply(&query).await))),
+                    Ok(found) => {
+                        if found.is_large(&query) {
+                            // Counting keys takes time, too.
+                            agent_env::move_to_pool().await;
+                            Box::pin(server.reply_memory.reserve(found.rows(&query), share)).await;
+                        }
+                        Response(Ok(read_answer(found.reply(&query).await)))
+                    }
                     Err(error) => Response(Err(error)),
                 }
             }),

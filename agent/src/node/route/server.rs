@@ -128,7 +128,15 @@ impl Server {
     ) -> Result<Option<Outcome>, Error> {
         // A new leader may not have applied the entries that the change builds on.
         self.up_to_date(deadline).await?;
-        Ok(self.shared.load().refuse_entry(&change))
+        let store = self.shared.load();
+        let is_slow = store.is_slow(&Command::CheckedEntry(change.clone()));
+        let check = self.threads.pooled(async move {
+            if is_slow {
+                agent_env::move_to_pool().await;
+            }
+            store.refuse_entry(&change)
+        });
+        Ok(check.await)
     }
 
     /// The reply to a read that needs neither a wait nor another server; `None` for all others.

@@ -44,6 +44,7 @@ impl Mesh {
     fn sign(&self, key_and_csr: &ca::KeyAndCsr) -> Signed {
         // Another domain, so that the CA signs names that look like a server's here.
         let scope = SigningScope {
+            is_ingress: false,
             datacenter: "dc1",
             domain: "elsewhere",
         };

@@ -36,7 +36,7 @@ pub trait EntryLookup {
 }
 
 /// A request to compile a chain. Servers forward it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ChainRequest {
     /// The service.
     pub service: String,
@@ -161,18 +161,13 @@ impl TargetRef {
             (peer, _) => format!("{service}.default.default.external.{peer}"),
         }
     }
+}
 
-    fn sni(&self, trust_domain: &str) -> String {
-        let Self {
-            service,
-            subset,
-            datacenter,
-            peer: _,
-        } = self;
-        match subset.as_str() {
-            "" => format!("{service}.default.{datacenter}.internal.{trust_domain}"),
-            subset => format!("{subset}.{service}.default.{datacenter}.internal.{trust_domain}"),
-        }
+/// The server name of a service, or of one of its subsets.
+pub fn sni(service: &str, subset: &str, datacenter: &str, trust_domain: &str) -> String {
+    match subset {
+        "" => format!("{service}.default.{datacenter}.internal.{trust_domain}"),
+        subset => format!("{subset}.{service}.default.{datacenter}.internal.{trust_domain}"),
     }
 }
 
@@ -350,7 +345,7 @@ impl Compiler<'_> {
         self.targets.entry(id.clone()).or_insert_with(|| {
             // Only the peer knows the SNI of its services.
             let sni = match to.peer.is_empty() {
-                true => to.sni(trust_domain),
+                true => sni(&to.service, &to.subset, &to.datacenter, trust_domain),
                 false => String::new(),
             };
             Target {

@@ -55,6 +55,16 @@ pub(super) fn precedence(source: &str, destination: &str) -> i64 {
     }
 }
 
+/// Whether a source names services of this cluster, and not those of a peer, or of another namespace or partition.
+pub fn is_local(source: &Map<String, Value>) -> bool {
+    let text = |name: &str| source.get(name).and_then(Value::as_str).unwrap_or_default();
+    let is_default = |scope: &str| matches!(text(scope), "" | "default" | ANY);
+    text("Peer").is_empty()
+        && text("SamenessGroup").is_empty()
+        && is_default("Namespace")
+        && is_default("Partition")
+}
+
 impl Intention {
     /// Legacy id; empty if it was created without one.
     pub fn id(&self) -> &str {
@@ -77,9 +87,9 @@ impl Intention {
         said.unwrap_or_default()
     }
 
-    /// Whether it applies to connections from this local service. Services of peers with the same name do not match.
+    /// Whether it applies to connections from this local service.
     pub fn is_from(&self, source: &str) -> bool {
-        (self.source == source || self.source == ANY) && self.text("Peer").is_empty()
+        (self.source == source || self.source == ANY) && is_local(&self.fields)
     }
 
     /// Whether it applies to connections to this service.

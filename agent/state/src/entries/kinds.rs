@@ -242,7 +242,8 @@ const PROXY_DEFAULTS: &[Field] = &[
     given("MutualTLSMode", Text),
     always("MeshGateway", MODE),
     always("Expose", EXPOSE),
-    given(
+    // The injector of consul-k8s panics if it is missing, and then admits no pod.
+    shown(
         "AccessLogs",
         Object(&[
             given("Enabled", Bool),

@@ -1,41 +1,48 @@
 //! Evaluates an expression for a value.
 
-use std::borrow::Cow;
-
 use serde_json::Value;
 
+use super::fields::Part;
 use super::{Collection, Expression, Match, Operand, Operator};
 
 /// Variables of enclosing collections, innermost last.
-type Bound<'a> = Vec<(&'a str, Cow<'a, Value>)>;
+type Bound<'a> = Vec<(&'a str, Part<'a>)>;
 
-pub(super) fn holds<'a>(
-    expression: &'a Expression,
-    value: &'a Value,
-    bound: &mut Bound<'a>,
-) -> bool {
+pub(super) fn holds<'a>(expression: &'a Expression, row: &Part<'a>, bound: &mut Bound<'a>) -> bool {
     match expression {
-        Expression::And(list) => list.iter().all(|inner| holds(inner, value, bound)),
-        Expression::Or(list) => list.iter().any(|inner| holds(inner, value, bound)),
-        Expression::Not(inner) => !holds(inner, value, bound),
+        Expression::And(list) => list.iter().all(|inner| holds(inner, row, bound)),
+        Expression::Or(list) => list.iter().any(|inner| holds(inner, row, bound)),
+        Expression::Not(inner) => !holds(inner, row, bound),
         Expression::Match(found) => {
-            let (start, path) = start(&found.selector, value, bound);
-            descend(&start, path, found)
+            let (start, path) = start(&found.selector, row, bound);
+            descend_part(start, path, found)
         }
-        Expression::Collection(found) => collection(found, value, bound),
+        Expression::Collection(found) => collection(found, row, bound),
     }
 }
 
 /// The value at which a selector starts, and the remaining path.
-fn start<'a, 's>(
-    selector: &'s [String],
-    value: &'a Value,
-    bound: &Bound<'a>,
-) -> (Cow<'a, Value>, &'s [String]) {
+fn start<'a, 'b>(
+    selector: &'b [String],
+    row: &'b Part<'a>,
+    bound: &'b Bound<'a>,
+) -> (&'b Part<'a>, &'b [String]) {
     let first = selector.first().map_or("", String::as_str);
     match bound.iter().rev().find(|(name, _)| *name == first) {
-        Some((_, bound)) => (bound.clone(), &selector[1..]),
-        None => (Cow::Borrowed(value), selector),
+        Some((_, bound)) => (bound, &selector[1..]),
+        None => (row, selector),
+    }
+}
+
+/// As [`descend`]. A path ends in a whole value, because it was selected for it.
+fn descend_part(part: &Part<'_>, path: &[String], found: &Match) -> bool {
+    match part {
+        Part::Whole(value) => descend(value, path, found),
+        Part::List(list) => list.iter().any(|one| descend_part(one, path, found)),
+        Part::Fields(_) => match part.follow(path) {
+            Some((field, rest)) => descend_part(field, rest, found),
+            None => absent(found.operator),
+        },
     }
 }
 
@@ -118,9 +125,9 @@ fn contains(value: &Value, text: &str) -> bool {
     }
 }
 
-fn collection<'a>(found: &'a Collection, value: &'a Value, bound: &mut Bound<'a>) -> bool {
-    let (start, path) = start(&found.selector, value, bound);
-    let Some(collection) = lead(&start, path) else {
+fn collection<'a>(found: &'a Collection, row: &Part<'a>, bound: &mut Bound<'a>) -> bool {
+    let (start, path) = start(&found.selector, row, bound);
+    let Some(collection) = lead_part(start, path) else {
         // For an empty collection, `all` is true and `any` is false.
         return found.all;
     };
@@ -140,10 +147,10 @@ fn collection<'a>(found: &'a Collection, value: &'a Value, bound: &mut Bound<'a>
     for (key, element) in entries {
         for (name, value) in [(&found.key, key), (&found.element, element)] {
             if let Some(name) = name.as_deref().filter(|name| *name != "_") {
-                bound.push((name, Cow::Owned(value)));
+                bound.push((name, Part::Whole(value)));
             }
         }
-        let holds = holds(&found.inner, value, bound);
+        let holds = holds(&found.inner, row, bound);
         bound.truncate(before);
         if holds != found.all {
             return holds;
@@ -161,18 +168,30 @@ fn lead(value: &Value, path: &[String]) -> Option<Value> {
         Value::Object(fields) => lead(fields.get(name)?, rest),
         Value::Array(list) => match name.parse::<usize>() {
             Ok(place) => lead(list.get(place)?, rest),
-            Err(_) => {
-                let mut joined = Vec::new();
-                for element in list {
-                    match lead(element, path) {
-                        Some(Value::Array(more)) => joined.extend(more),
-                        Some(one) => joined.push(one),
-                        None => {}
-                    }
-                }
-                Some(Value::Array(joined))
-            }
+            Err(_) => Some(join(list.iter().map(|element| lead(element, path)))),
         },
         _ => None,
     }
+}
+
+/// As [`lead`].
+fn lead_part(part: &Part<'_>, path: &[String]) -> Option<Value> {
+    match part {
+        Part::Whole(value) => lead(value, path),
+        Part::List(list) => Some(join(list.iter().map(|one| lead_part(one, path)))),
+        Part::Fields(_) => part
+            .follow(path)
+            .and_then(|(field, rest)| lead_part(field, rest)),
+    }
+}
+
+fn join(values: impl Iterator<Item = Option<Value>>) -> Value {
+    let mut joined = Vec::new();
+    for value in values.flatten() {
+        match value {
+            Value::Array(more) => joined.extend(more),
+            one => joined.push(one),
+        }
+    }
+    Value::Array(joined)
 }

@@ -1,17 +1,31 @@
 //! The fields that an expression reads, and the JSON of a row without all others. The whole JSON of a row would take
 //! ten times longer than the comparison.
 
-use std::collections::BTreeMap;
-
-use serde::ser::{Impossible, SerializeStruct};
+use serde::ser::{Impossible, SerializeMap, SerializeSeq, SerializeStruct};
 use serde::{Serialize, Serializer};
-use serde_json::{Error, Map, Value};
+use serde_json::{Error, Value};
 
 use super::Expression;
 
-/// A tree of field names. `None` stands for a field with all that is in it.
+/// Levels of the tree below the first. Deeper fields are converted whole, so that a long selector cannot exhaust the stack.
+const DEPTH_MAX: usize = 4;
+
+/// A tree of field names and map keys. A list is not a level of it.
 #[derive(Debug, Default)]
-pub(super) struct Fields(BTreeMap<String, Option<Fields>>);
+pub(super) struct Fields(Vec<Field>);
+
+/// `None` stands for all that is in the field.
+type Field = (String, Option<Fields>);
+
+/// What an expression reads of a value.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Part<'a> {
+    Whole(Value),
+    /// Some fields of a structure or map. Not a JSON object, which would copy and hash each name.
+    Fields(Vec<(&'a str, Part<'a>)>),
+    /// The same parts of each element.
+    List(Vec<Part<'a>>),
+}
 
 impl Fields {
     /// Also has the variables of collections, which at worst select a field too many.
@@ -35,29 +49,47 @@ impl Fields {
         }
     }
 
-    /// Only two levels: below them, structures are small.
     fn add(&mut self, selector: &[String]) {
-        match selector {
-            [] => {}
-            [name] => drop(self.0.insert(name.clone(), None)),
-            [name, inner, ..] => {
-                let fields = self
-                    .0
-                    .entry(name.clone())
-                    .or_insert_with(|| Some(Self::default()));
-                if let Some(fields) = fields {
-                    fields.0.insert(inner.clone(), None);
-                }
-            }
+        let Some((name, rest)) = selector.split_first() else {
+            return;
+        };
+        let at = self.0.iter().position(|(known, _)| known == name);
+        let at = at.unwrap_or_else(|| {
+            self.0.push((name.clone(), Some(Self::default())));
+            self.0.len() - 1
+        });
+        let inner = &mut self.0[at].1;
+        // A number may be an index, which needs the whole list.
+        if rest
+            .first()
+            .is_none_or(|next| next.parse::<usize>().is_ok())
+        {
+            *inner = None;
+        } else if let Some(inner) = inner {
+            inner.add(&rest[..rest.len().min(DEPTH_MAX)]);
         }
     }
 
-    /// The JSON of a row: of a structure only these fields, of anything else all.
-    pub(super) fn select<T: Serialize + ?Sized>(&self, row: &T) -> Value {
-        match row.serialize(Selection(self, Map::new())) {
-            Ok(value) => value,
-            Err(NoStructure) => whole(row),
-        }
+    /// These fields of a value.
+    pub(super) fn select<T: Serialize + ?Sized>(&self, value: &T) -> Part<'_> {
+        let selected = value.serialize(Selection(self));
+        selected.unwrap_or_else(|NoStructure| Part::Whole(whole(value)))
+    }
+
+    /// Few fields: most differ by their length, which an ordered search could not use.
+    fn find(&self, name: &str) -> Option<&Field> {
+        self.0.iter().find(|(wanted, _)| wanted == name)
+    }
+}
+
+impl Part<'_> {
+    /// The selected field with which a path begins, and the rest of the path.
+    pub(super) fn follow<'p>(&self, path: &'p [String]) -> Option<(&Self, &'p [String])> {
+        let (Self::Fields(fields), [name, rest @ ..]) = (self, path) else {
+            return None;
+        };
+        let found = fields.iter().find(|(known, _)| known == name);
+        found.map(|(_, part)| (part, rest))
     }
 }
 
@@ -76,30 +108,86 @@ impl serde::ser::Error for NoStructure {
     }
 }
 
-/// A serializer for structures alone, with the fields that it has so far.
-struct Selection<'a>(&'a Fields, Map<String, Value>);
+/// A serializer for structures, maps and lists alone.
+struct Selection<'a>(&'a Fields);
 
-impl SerializeStruct for Selection<'_> {
-    type Ok = Value;
+/// A structure or map that is being selected from.
+struct Entries<'a> {
+    wanted: &'a Fields,
+    /// The field of the last key, if that is wanted.
+    next: Option<&'a Field>,
+    found: Vec<(&'a str, Part<'a>)>,
+}
+
+/// A list that is being selected from.
+struct Elements<'a>(&'a Fields, Vec<Part<'a>>);
+
+/// A serializer that looks up a key.
+struct Key<'a>(&'a Fields);
+
+impl<'a> Entries<'a> {
+    fn add<T: Serialize + ?Sized>(&mut self, (name, inner): &'a Field, value: &T) {
+        let part = match inner {
+            Some(inner) => inner.select(value),
+            None => Part::Whole(whole(value)),
+        };
+        self.found.push((name, part));
+    }
+}
+
+impl<'a> SerializeStruct for Entries<'a> {
+    type Ok = Part<'a>;
     type Error = NoStructure;
 
+    #[inline]
     fn serialize_field<T: Serialize + ?Sized>(
         &mut self,
         name: &'static str,
         value: &T,
     ) -> Result<(), NoStructure> {
-        // Few fields: most differ by their length, which an ordered search could not use.
-        if let Some((_, inner)) = self.0.0.iter().find(|(wanted, _)| *wanted == name) {
-            let value = inner
-                .as_ref()
-                .map_or_else(|| whole(value), |inner| inner.select(value));
-            self.1.insert(name.to_owned(), value);
+        if let Some(field) = self.wanted.find(name) {
+            self.add(field, value);
         }
         Ok(())
     }
 
-    fn end(self) -> Result<Value, NoStructure> {
-        Ok(Value::Object(self.1))
+    fn end(self) -> Result<Part<'a>, NoStructure> {
+        Ok(Part::Fields(self.found))
+    }
+}
+
+impl<'a> SerializeMap for Entries<'a> {
+    type Ok = Part<'a>;
+    type Error = NoStructure;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), NoStructure> {
+        self.next = key.serialize(Key(self.wanted))?;
+        Ok(())
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), NoStructure> {
+        if let Some(field) = self.next {
+            self.add(field, value);
+        }
+        Ok(())
+    }
+
+    fn end(self) -> Result<Part<'a>, NoStructure> {
+        Ok(Part::Fields(self.found))
+    }
+}
+
+impl<'a> SerializeSeq for Elements<'a> {
+    type Ok = Part<'a>;
+    type Error = NoStructure;
+
+    fn serialize_element<T: Serialize + ?Sized>(&mut self, element: &T) -> Result<(), NoStructure> {
+        self.1.push(self.0.select(element));
+        Ok(())
+    }
+
+    fn end(self) -> Result<Part<'a>, NoStructure> {
+        Ok(Part::List(self.1))
     }
 }
 
@@ -111,88 +199,151 @@ macro_rules! refuse {
     )*};
 }
 
-type Never = Impossible<Value, NoStructure>;
+/// Refuses what neither serializer takes.
+macro_rules! refuse_others {
+    () => {
+        type Error = NoStructure;
+        type SerializeTuple = Never<Self::Ok>;
+        type SerializeTupleStruct = Never<Self::Ok>;
+        type SerializeTupleVariant = Never<Self::Ok>;
+        type SerializeStructVariant = Never<Self::Ok>;
 
-impl Serializer for Selection<'_> {
-    type Ok = Value;
-    type Error = NoStructure;
-    type SerializeStruct = Self;
-    type SerializeSeq = Never;
-    type SerializeTuple = Never;
-    type SerializeTupleStruct = Never;
-    type SerializeTupleVariant = Never;
-    type SerializeMap = Never;
-    type SerializeStructVariant = Never;
+        refuse! {
+            serialize_bool(bool) -> Self::Ok;
+            serialize_i8(i8) -> Self::Ok;
+            serialize_i16(i16) -> Self::Ok;
+            serialize_i32(i32) -> Self::Ok;
+            serialize_i64(i64) -> Self::Ok;
+            serialize_u8(u8) -> Self::Ok;
+            serialize_u16(u16) -> Self::Ok;
+            serialize_u32(u32) -> Self::Ok;
+            serialize_u64(u64) -> Self::Ok;
+            serialize_f32(f32) -> Self::Ok;
+            serialize_f64(f64) -> Self::Ok;
+            serialize_char(char) -> Self::Ok;
+            serialize_bytes(&[u8]) -> Self::Ok;
+            serialize_none() -> Self::Ok;
+            serialize_some<T>(&T) -> Self::Ok;
+            serialize_unit() -> Self::Ok;
+            serialize_unit_struct(&'static str) -> Self::Ok;
+            serialize_unit_variant(&'static str, u32, &'static str) -> Self::Ok;
+            serialize_newtype_struct<T>(&'static str, &T) -> Self::Ok;
+            serialize_newtype_variant<T>(&'static str, u32, &'static str, &T) -> Self::Ok;
+            serialize_tuple(usize) -> Never<Self::Ok>;
+            serialize_tuple_struct(&'static str, usize) -> Never<Self::Ok>;
+            serialize_tuple_variant(&'static str, u32, &'static str, usize) -> Never<Self::Ok>;
+            serialize_struct_variant(&'static str, u32, &'static str, usize) -> Never<Self::Ok>;
+        }
+    };
+}
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, NoStructure> {
-        Ok(self)
+type Never<T> = Impossible<T, NoStructure>;
+
+impl<'a> Serializer for Selection<'a> {
+    type Ok = Part<'a>;
+    type SerializeStruct = Entries<'a>;
+    type SerializeMap = Entries<'a>;
+    type SerializeSeq = Elements<'a>;
+
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Entries<'a>, NoStructure> {
+        self.serialize_map(None)
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Result<Entries<'a>, NoStructure> {
+        Ok(Entries {
+            wanted: self.0,
+            next: None,
+            found: Vec::new(),
+        })
+    }
+
+    fn serialize_seq(self, _: Option<usize>) -> Result<Elements<'a>, NoStructure> {
+        Ok(Elements(self.0, Vec::new()))
+    }
+
+    refuse! { serialize_str(&str) -> Self::Ok; }
+    refuse_others!();
+}
+
+impl<'a> Serializer for Key<'a> {
+    type Ok = Option<&'a Field>;
+    type SerializeStruct = Never<Self::Ok>;
+    type SerializeMap = Never<Self::Ok>;
+    type SerializeSeq = Never<Self::Ok>;
+
+    fn serialize_str(self, name: &str) -> Result<Self::Ok, NoStructure> {
+        Ok(self.0.find(name))
     }
 
     refuse! {
-        serialize_bool(bool) -> Value;
-        serialize_i8(i8) -> Value;
-        serialize_i16(i16) -> Value;
-        serialize_i32(i32) -> Value;
-        serialize_i64(i64) -> Value;
-        serialize_u8(u8) -> Value;
-        serialize_u16(u16) -> Value;
-        serialize_u32(u32) -> Value;
-        serialize_u64(u64) -> Value;
-        serialize_f32(f32) -> Value;
-        serialize_f64(f64) -> Value;
-        serialize_char(char) -> Value;
-        serialize_str(&str) -> Value;
-        serialize_bytes(&[u8]) -> Value;
-        serialize_none() -> Value;
-        serialize_some<T>(&T) -> Value;
-        serialize_unit() -> Value;
-        serialize_unit_struct(&'static str) -> Value;
-        serialize_unit_variant(&'static str, u32, &'static str) -> Value;
-        serialize_newtype_struct<T>(&'static str, &T) -> Value;
-        serialize_newtype_variant<T>(&'static str, u32, &'static str, &T) -> Value;
-        serialize_seq(Option<usize>) -> Never;
-        serialize_tuple(usize) -> Never;
-        serialize_tuple_struct(&'static str, usize) -> Never;
-        serialize_tuple_variant(&'static str, u32, &'static str, usize) -> Never;
-        serialize_map(Option<usize>) -> Never;
-        serialize_struct_variant(&'static str, u32, &'static str, usize) -> Never;
+        serialize_struct(&'static str, usize) -> Never<Self::Ok>;
+        serialize_map(Option<usize>) -> Never<Self::Ok>;
+        serialize_seq(Option<usize>) -> Never<Self::Ok>;
     }
+    refuse_others!();
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
     use serde_json::json;
 
-    use crate::filter::{Filter, schema};
+    use super::*;
+    use crate::filter::{Filter, eval, parse, schema};
     use crate::{Service, ServiceHealth};
 
     #[test]
     fn only_the_fields_of_the_expression_are_converted() {
+        let service = Service {
+            port: 80,
+            meta: ["a", "b"]
+                .map(|key| (key.to_owned(), "x".to_owned()))
+                .into(),
+            ..Service::default()
+        };
         let row = ServiceHealth {
             node: Default::default(),
-            service: Service {
-                port: 80,
-                ..Service::default()
+            service: service.into(),
+            checks: vec![Default::default()],
+        };
+        let text = "Service.Port == 80 and not (Service.Meta.a == b or Checks.Status == passing)";
+        let filter = Filter::new(text, &schema::SERVICE_HEALTH).unwrap();
+        let only = |name, value: &str| Part::Fields(vec![(name, Part::Whole(value.into()))]);
+        let service = vec![("Meta", only("a", "x")), ("Port", Part::Whole(80.into()))];
+        let checks = vec![only("Status", "critical")];
+        assert_eq!(
+            filter.fields.select(&row),
+            Part::Fields(vec![
+                ("Service", Part::Fields(service)),
+                ("Checks", Part::List(checks))
+            ])
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn the_selected_parts_decide_as_the_whole_value_does(
+            terms in prop::collection::vec((r#"[ab](\["[ab01]"\]){0,6}"#, 0..5_usize), 1..4),
+            row in Just(json!("x")).prop_recursive(7, 40, 3, |inner| prop_oneof![
+                prop::collection::vec(inner.clone(), 0..3).prop_map(Value::from),
+                prop::collection::btree_map("[ab0]", inner, 0..4).prop_map(Value::from_iter),
+            ]),
+        ) {
+            let term = |(path, form): &(String, usize)| match form {
+                0 => format!("{path} == x"),
+                1 => format!("{path} != x"),
+                2 => format!("{path} is not empty"),
+                3 => format!("(any {path} as v {{ v == x or v.a == x }})"),
+                _ => format!("(all {path} as v {{ b.a == x }})"),
+            };
+            let terms: Vec<String> = terms.iter().map(term).collect();
+            let fields = Fields::of(&parse::expression(&terms.join(" or ")).unwrap());
+            let row = json!({"a": row, "b": [row]});
+            for term in terms {
+                let expression = Filter::new(&term, &schema::Schema::Any).unwrap().expression;
+                let holds = |part| eval::holds(&expression, &part, &mut Vec::new());
+                prop_assert_eq!(holds(fields.select(&row)), holds(Part::Whole(row.clone())), "{}", term);
             }
-            .into(),
-            checks: Vec::new(),
-        };
-        let selected = |text| {
-            Filter::new(text, &schema::SERVICE_HEALTH)
-                .unwrap()
-                .fields
-                .select(&row)
-        };
-        assert_eq!(
-            selected(
-                "Service.Port == 80 and not (Service.Meta.a == b or Checks.Status == passing)"
-            ),
-            json!({"Service": {"Meta": {}, "Port": 80}, "Checks": []})
-        );
-        let inside = selected("any Service.Tags as tag { tag == a or Node.Node == b }");
-        assert_eq!(
-            inside,
-            json!({"Node": {"Node": ""}, "Service": {"Tags": []}})
-        );
+        }
     }
 }

@@ -4,12 +4,14 @@ mod addresses;
 mod checks;
 mod health_counts;
 mod lookups;
+mod prefetch;
 mod queries;
 mod session_checks;
 mod small_map;
 mod table;
 mod types;
 
+pub use prefetch::{PREFETCH_ROWS, Prefetch, prefetch};
 pub use small_map::SmallMap;
 pub(super) use table::{Catalog, NodeDump, TableIndexes, Unhealthy};
 pub use types::{

@@ -5,7 +5,10 @@ use super::acl::{AclAnswer, AclQuery};
 use super::catalog::CheckStatus;
 use super::command::{Command, Deregister, KvCommand, KvOp};
 use super::mesh_topology::{GraphAnswer, GraphQuery};
-use super::{Answer, KvEntry, KvRead, Query, RestoreCommand, Store, Tables, TxnOp, TxnResult};
+use super::{
+    Answer, KvEntry, KvRead, Query, RestoreCommand, Store, Tables, TxnOp, TxnResult,
+    VirtualIpCommand,
+};
 
 /// Most rows of a small query. Their evaluation and their JSON take less than a millisecond.
 pub const SMALL_ROWS_MAX: usize = 256;
@@ -18,6 +21,9 @@ const ROW_BYTES: usize = 1024;
 
 /// Names and tags of services that count as one row.
 const NAMES_PER_ROW: usize = 4;
+
+/// Rows that take as long as decoding a config entry and compiling its discovery chain.
+const ROWS_PER_ENTRY: usize = 32;
 
 impl Store {
     /// Whether a query visits more than [`SMALL_ROWS_MAX`] rows.
@@ -46,6 +52,10 @@ impl Store {
             Command::ReapTombstones { .. } => tables.kv.tombstones(),
             Command::SessionDestroy { id } => tables.kv.held_by(id),
             Command::Deregister(Deregister::Node { node }) => tables.catalog.rows_on(node),
+            Command::CheckedEntry(_) => tables.entries.rows.len() * ROWS_PER_ENTRY,
+            Command::Virtual(VirtualIpCommand::Begin) => {
+                tables.catalog.mesh.len() + tables.entries.rows.len() * ROWS_PER_ENTRY
+            }
             _ => 0,
         };
         rows > QUICK_COMMAND_ROWS_MAX
@@ -88,10 +98,14 @@ impl Tables {
             Query::Merged(of) => self.rows(&of.plain(), enough),
             Query::GatewayServices { .. }
             | Query::ExportedServices
+            | Query::ServiceGroup(_)
             | Query::Graph(GraphQuery::Intentions { .. }) => {
                 catalog.services.len() + self.entries.rows.len()
             }
             Query::Entries { .. } | Query::IngressHealth { .. } | Query::Graph(_) => {
+                self.entries.rows.len()
+            }
+            Query::Entry { kind, .. } if crate::entries::binding::status::has_status(kind) => {
                 self.entries.rows.len()
             }
             Query::Sessions => self.sessions.rows.len(),

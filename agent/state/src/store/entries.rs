@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::command::{Outcome, Refusal};
+use super::query::Answer;
 use super::{Change, Indexes, virtual_ips};
+use crate::entries::binding::status;
 use crate::entries::chain::EntryLookup;
 use crate::entries::consistency::{self, ProposedChange};
 use crate::entries::{self, ConfigEntry, gateways};
@@ -219,6 +221,15 @@ impl Entries {
         }
         let rows = self.rows.range(key(kind, "")..).map(|(_, row)| row);
         rows.take_while(|row| row.kind == kind).cloned().collect()
+    }
+
+    /// The answer to a query for entries of a kind. A query for all kinds gets them without a status, because other
+    /// datacenters store and compare its answer.
+    pub(super) fn answer(&self, kind: &str, mut found: Vec<Arc<ConfigEntry>>) -> Answer {
+        if status::has_status(kind) {
+            status::add(&mut found, &View::of(self));
+        }
+        Answer::Entries(found)
     }
 
     /// The same rows, all written at one index.

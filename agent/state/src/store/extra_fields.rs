@@ -71,9 +71,7 @@ impl Service {
     /// `Connect` as registered; empty for none.
     pub fn connect(&self) -> Map<String, Value> {
         let mut stored = self.stored_connect();
-        for key in [LOCALITY, PORTS] {
-            stored.shift_remove(key);
-        }
+        stored.retain(|key, _| key != LOCALITY && key != PORTS);
         stored
     }
 

@@ -1,11 +1,11 @@
 //! Queries on the catalog together with the config entries: discovery chains, gateways, merged central configuration,
 //! virtual IPs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::entries::View;
-use super::query::{Answer, Query};
+use super::query::{Answer, Query, ServiceGroup};
 use super::{Indexes, Service, ServiceAddress, ServiceHealth, ServiceNode, Tables};
 use crate::entries::gateways::{self, INGRESS, TERMINATING};
 use crate::entries::{self, central_config, chain, consistency};
@@ -41,6 +41,10 @@ impl Tables {
             Query::VirtualIp { service } => {
                 Answer::VirtualIp(self.virtual_ips.find(service).cloned())
             }
+            Query::ServiceGroup(group) => {
+                let names = self.names_in(*group).into_iter();
+                Answer::Services(names.map(|name| (name, BTreeSet::new())).collect())
+            }
             _ => Answer::Nothing,
         }
     }
@@ -67,10 +71,41 @@ impl Tables {
             Query::GatewayServices { .. } | Query::ExportedServices => {
                 self.entries.index.max(catalog.services)
             }
+            Query::ServiceGroup(ServiceGroup::MeshGateways) => catalog.services,
+            Query::ServiceGroup(ServiceGroup::Mesh) => {
+                let addresses = self.virtual_ips.counters.index;
+                self.entries.index.max(catalog.services).max(addresses)
+            }
             Query::IngressHealth { .. } => self.entries.index.max(catalog.any()),
             _ => return self.virtual_ips.indexes(),
         };
         Indexes::same(index)
+    }
+
+    fn names_in(&self, group: ServiceGroup) -> Vec<String> {
+        let catalog = &self.catalog;
+        if group == ServiceGroup::MeshGateways {
+            let names = catalog.services.keys();
+            let names = names.filter(|name| catalog.is_of_kind(name, "mesh-gateway"));
+            return names.map(|name| name.to_string()).collect();
+        }
+        // By their name in lower case. Server names and certificates have it as it was registered.
+        let mut names = BTreeMap::new();
+        let addressed = self.virtual_ips.rows.values().map(|row| &*row.service);
+        for name in addressed.chain(catalog.mesh.keys().map(|name| &**name)) {
+            let known = catalog.known_one(name).map(|known| known.name);
+            names.insert(name.to_owned(), known.unwrap_or_else(|| name.to_owned()));
+        }
+        let terminating = self.entries.of_kind(TERMINATING);
+        if !terminating.is_empty() {
+            let (known, view) = (catalog.known(), View::of(&self.entries));
+            let rows = terminating
+                .iter()
+                .flat_map(|one| gateways::services_of(&one.name, &view, &known));
+            let rows = rows.filter(|row| row.kind == TERMINATING);
+            names.extend(rows.map(|row| (row.service.to_lowercase(), row.service)));
+        }
+        names.into_values().collect()
     }
 
     fn chain(&self, request: &chain::ChainRequest) -> Result<String, String> {

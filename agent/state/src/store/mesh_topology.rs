@@ -195,10 +195,13 @@ impl Tables {
 
     fn matching_intentions(&self, end: End, services: &[String]) -> Vec<Arc<ConfigEntry>> {
         let is_wanted = |name: &str| name == ANY || services.iter().any(|one| one == name);
-        let entries = self.entries.of_kind(intentions::KIND).into_iter();
         match end {
-            End::Destination => entries.filter(|entry| is_wanted(&entry.name)).collect(),
-            End::Source => entries
+            End::Destination => {
+                let names = services.iter().map(|name| name.to_lowercase());
+                let names: BTreeSet<String> = names.chain([ANY.to_owned()]).collect();
+                self.intentions_to(names.iter().map(String::as_str))
+            }
+            End::Source => (self.entries.of_kind(intentions::KIND).into_iter())
                 .filter_map(|entry| intentions::with_sources(&entry, is_wanted))
                 .map(Arc::new)
                 .collect(),

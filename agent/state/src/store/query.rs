@@ -210,6 +210,17 @@ pub enum Query {
     Graph(GraphQuery),
     /// The history of the cluster's servers.
     History,
+    /// Names of services, as [`Answer::Services`] without tags. Release 0.2.0 does not know it.
+    ServiceGroup(ServiceGroup),
+}
+
+/// Services that the control plane for Envoy lists. Append only.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ServiceGroup {
+    /// Those that the mesh leads to: by sidecars, native instances, terminating gateways, or routers, splitters and resolvers.
+    Mesh,
+    /// Mesh gateways.
+    MeshGateways,
 }
 
 /// A query that can be merged with central configuration (`?merge-central-config`). Append only.
@@ -472,6 +483,7 @@ impl Tables {
             | Query::GatewayServices { .. }
             | Query::IngressHealth { .. }
             | Query::ExportedServices
+            | Query::ServiceGroup(_)
             | Query::Merged(_)
             | Query::VirtualIp { .. } => self.mesh_indexes(query),
             Query::Graph(query) => self.graph_indexes(query),

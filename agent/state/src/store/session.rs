@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -95,6 +96,23 @@ pub(super) struct Sessions {
     pub(super) index: u64,
     /// The last index that ended a session.
     pub(super) ended: u64,
+}
+
+/// The sessions of one version of the state. Cloning is cheap.
+#[derive(Clone, Default)]
+pub struct SessionTable(pub(super) OrdMap<Uuid, Arc<Session>>);
+
+impl SessionTable {
+    /// The sessions that differ from an earlier version; `None` for one that has ended. Skips what both share.
+    pub fn changes_since<'a>(
+        &'a self,
+        earlier: &'a Self,
+    ) -> impl Iterator<Item = (Uuid, Option<&'a Session>)> {
+        earlier.0.diff(&self.0).map(|change| match change {
+            DiffItem::Add(id, new) | DiffItem::Update { new: (id, new), .. } => (*id, Some(&**new)),
+            DiffItem::Remove(id, _) => (*id, None),
+        })
+    }
 }
 
 impl Sessions {

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::Store;
 use super::kv::Row;
+use super::mesh_topology::GraphQuery;
 use super::query::Query;
 
 /// Most topics recorded between two publications; with more, every query is woken. Only a log replay reaches this, and it
@@ -51,6 +52,7 @@ impl Topic {
     fn of(query: &Query) -> Self {
         let lower = |name: &str| Arc::from(name.to_lowercase());
         match query {
+            Query::Graph(GraphQuery::Matching { .. }) => Topic::Entries,
             // Queries on several tables are checked after every command, and return only when their own index changed.
             Query::Noop
             | Query::Txn(_)
@@ -58,6 +60,7 @@ impl Topic {
             | Query::ChecksWithMeta { .. }
             | Query::GatewayServices { .. }
             | Query::ExportedServices
+            | Query::ServiceGroup(_)
             | Query::Merged(_)
             | Query::NodeInfos { .. }
             | Query::Graph(_)

@@ -16,6 +16,7 @@ use crate::crd::{ConsulCluster, ConsulClusterStatus, warnings, warnings_local};
 use crate::driver::Driver;
 use crate::driver::local::cluster_dir::ClusterDir;
 use crate::driver::local::{Local, Tokens, address, process, program};
+use crate::names::GRPC_PORT;
 use crate::observe::Observed;
 use crate::plan::{ClusterState, Stall, Step, plan};
 
@@ -601,13 +602,14 @@ fn check_addresses(local: &mut Local) -> Result<()> {
 /// The first address in use, the agent that needs it, and the error.
 fn address_in_use(local: &mut Local) -> Option<(String, SocketAddrV4, std::io::Error)> {
     let running = local.running();
+    let grpc = local.cluster().spec.has_mesh().then_some(GRPC_PORT);
     let desired = local.desired();
     let slots = desired.wanted().iter().chain(&desired.client_slots);
     let needed = slots.filter(|slot| !running.contains_key(&slot.name));
     needed
         .filter_map(|slot| Some((slot, slot.address.parse::<Ipv4Addr>().ok()?)))
         .find_map(|(slot, ip)| {
-            PORTS.into_iter().find_map(|port| {
+            PORTS.into_iter().chain(grpc).find_map(|port| {
                 let address = SocketAddrV4::new(ip, port);
                 let error = TcpListener::bind(address).err()?;
                 Some((slot.name.clone(), address, error))

@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use agent_env::{RealDisk, text_file, write_atomic};
+use agent_env::{FileLock, RealDisk, text_file, write_atomic};
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -94,7 +94,7 @@ fn disk(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> ClusterD
 pub struct ClusterDir {
     dir: PathBuf,
     /// Held while this operator uses the directory.
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 impl ClusterDir {
@@ -114,8 +114,8 @@ impl ClusterDir {
             .write(true)
             .open(&path)
             .map_err(disk("open", &path))?;
-        match lock.try_lock() {
-            Ok(()) => {
+        match FileLock::try_new(lock) {
+            Ok(lock) => {
                 protect(&dir).map_err(disk("restrict the permissions of", &dir))?;
                 Ok(ClusterDir {
                     dir,

@@ -120,6 +120,9 @@ impl Local {
         for path in self.write_config()? {
             args.extend(["-config-file".to_owned(), path.display().to_string()]);
         }
+        if spec.has_mesh() {
+            args.push(format!("-hcl=ports {{ grpc = {} }}", names::GRPC_PORT));
+        }
         args.extend(spec.extra_args.iter().cloned());
         Ok(args)
     }

@@ -8,6 +8,7 @@ use tests::{Cluster, Http, Reply};
 
 use super::{AclServer, MANAGEMENT_TOKEN, cluster_with_acls, follower, request};
 
+mod grpc;
 mod https_server;
 pub(crate) mod issuer;
 mod jwks;
@@ -284,11 +285,11 @@ fn deleting_a_method_deletes_its_tokens_and_ends_their_blocking_queries() {
 fn a_login_token_has_the_permissions_of_all_matching_rules_and_expires() {
     let server = AclServer::new();
     let (http, issuer) = (server.http(), Issuer::new("a"));
-    create_jwt_method(
-        &http,
-        &issuer,
-        &json!({ "MaxTokenTTL": "90s", "TokenLocality": "global" }),
-    );
+    // Nanoseconds, as Go writes a duration.
+    let more = json!({ "MaxTokenTTL": 90_000_000_000_u64, "TokenLocality": "global" });
+    create_jwt_method(&http, &issuer, &more);
+    let method = http.get(&format!("/v1/acl/auth-method/ci?token={MANAGEMENT_TOKEN}"));
+    assert_eq!(method.expect("an answer").json()["MaxTokenTTL"], "1m30s");
     server.token("team", "key_prefix \"team/\" { policy = \"write\" }");
     let role = ["acl", "role", "create", "-name=dev", "-policy-name=team"];
     server.cli(&role).success();

@@ -42,6 +42,13 @@ fn replication_settings(token: &str) -> String {
     )
 }
 
+/// `acl` settings with a replication token and this initial management token, but without `enable_token_replication`.
+fn settings_without_token_replication(initial: &str) -> String {
+    format!(
+        "tokens {{ initial_management = \"{initial}\" agent = \"{MANAGEMENT_TOKEN}\" replication = \"{MANAGEMENT_TOKEN}\" }}"
+    )
+}
+
 /// `acl` settings with a management token.
 fn management_settings(secret: &str) -> String {
     format!("tokens {{ initial_management = \"{secret}\" agent = \"{secret}\" }}")
@@ -50,6 +57,11 @@ fn management_settings(secret: &str) -> String {
 impl Datacenters {
     /// Starts `dc2` with a token and a policy of its own, then joins both and starts the replication with this token.
     fn new(replication: &str) -> Self {
+        Self::restarted_with(&replication_settings(replication))
+    }
+
+    /// Starts `dc2` with a token and a policy of its own, restarts it with these `acl` settings, and joins both.
+    fn restarted_with(acl: &str) -> Self {
         let (mut dc1, mut dc2) = (Cluster::new(), Cluster::new());
         start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
         start(&mut dc2, "A", "dc2", &management_settings(OLD_TOKEN));
@@ -65,8 +77,8 @@ impl Datacenters {
         );
         assert_eq!(stray.status, 200, "{}", stray.text());
         dc2["A"].interrupt();
-        start(&mut dc2, "A", "dc2", &replication_settings(replication));
-        start(&mut dc2, "D", "dc2", &replication_settings(replication));
+        start(&mut dc2, "A", "dc2", acl);
+        start(&mut dc2, "D", "dc2", acl);
         Self::joined(dc1, dc2)
     }
 
@@ -341,8 +353,8 @@ fn replication_with_a_read_only_token_copies_nothing_and_reports_the_error() {
 fn without_token_replication_tokens_are_resolved_in_the_primary_and_bootstrap_is_refused() {
     let (mut dc1, mut dc2) = (Cluster::new(), Cluster::new());
     start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
-    let acl =
-        format!("tokens {{ agent = \"{MANAGEMENT_TOKEN}\" replication = \"{MANAGEMENT_TOKEN}\" }}");
+    // The initial management token is not created: the datacenter would then have ACLs of its own.
+    let acl = settings_without_token_replication(OLD_TOKEN);
     start(&mut dc2, "A", "dc2", &acl);
     start(&mut dc2, "D", "dc2", &acl);
     eventually("the first token", || {
@@ -374,6 +386,35 @@ fn without_token_replication_tokens_are_resolved_in_the_primary_and_bootstrap_is
     }
     let status = json_of(&get(&both.secondary(), "/v1/acl/replication", ""));
     assert_eq!(status["ReplicationType"], "policies");
+}
+
+#[test]
+fn without_token_replication_a_secondary_that_has_its_own_acls_keeps_them() {
+    const NEW_TOKEN: &str = "88888888-1f0e-49f1-8d0f-6a7b9c3e4d21";
+    let both = Datacenters::restarted_with(&settings_without_token_replication(NEW_TOKEN));
+    eventually("the primary datacenter is reachable", || {
+        let path = "/v1/acl/token/self?dc=dc1";
+        is_200(&get(&both.secondary(), path, MANAGEMENT_TOKEN))
+    });
+    for http in [both.secondary(), both.client()] {
+        // A configured management token is still created, for those who have lost theirs.
+        for token in [OLD_TOKEN, NEW_TOKEN] {
+            eventually("its own token is valid", || {
+                is_200(&put(&http, "/v1/kv/a", token, &json!(1)))
+            });
+        }
+        let foreign = put(&http, "/v1/kv/a", MANAGEMENT_TOKEN, &json!(1));
+        assert_eq!(foreign.status, 403, "{}", foreign.text());
+    }
+    let (client, policy) = (both.client(), json!({ "Name": "own" }));
+    json_of(&put(&client, "/v1/acl/policy", OLD_TOKEN, &policy));
+    for name in ["stray", "own"] {
+        let path = format!("/v1/acl/policy/name/{name}");
+        json_of(&get(&client, &path, OLD_TOKEN));
+        assert_eq!(get(&both.primary(), &path, MANAGEMENT_TOKEN).status, 404);
+    }
+    let status = json_of(&get(&client, "/v1/acl/replication", ""));
+    assert_eq!(status["Enabled"], false, "{status}");
 }
 
 #[test]

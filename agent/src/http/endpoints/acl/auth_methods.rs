@@ -152,19 +152,36 @@ pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
     Ok(headers.add_to(server.json(&request.params, &views.collect::<Vec<_>>())))
 }
 
+/// Also replaces a method of that name, as Consul does: consul-k8s creates its methods at every upgrade.
 pub(super) async fn create<A: Api>(
     server: &Server<A>,
     mut request: Request,
 ) -> Result<Response, Error> {
     let sent: MethodBody = decode_body(server, &mut request).await?;
     let method = sent.into_method()?;
-    let name = method.name.clone();
-    let written = objects::write(server, &request, method, 0).await?;
-    written.ok_or_else(|| {
-        Error::internal(format!(
-            "Invalid Auth Method: An Auth Method with Name {name:?} already exists"
-        ))
+    match objects::write(server, &request, method.clone(), 0).await? {
+        Some(created) => Ok(created),
+        None => replace(server, &request, method).await,
+    }
+}
+
+async fn replace<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    method: AclMethod,
+) -> Result<Response, Error> {
+    objects::replace(server, request, method.key(), |known: &AclMethod| {
+        if !method.kind.is_empty() && method.kind != known.kind {
+            return Err(Error::bad_request(
+                "Changing an auth method's type is not permitted",
+            ));
+        }
+        Ok(AclMethod {
+            kind: known.kind.clone(),
+            ..method.clone()
+        })
     })
+    .await
 }
 
 pub(super) async fn one<A: Api>(
@@ -184,19 +201,8 @@ pub(super) async fn one<A: Api>(
                 ));
             }
             let mut method = sent.into_method()?;
-            method.name.clone_from(&name);
-            objects::replace(server, &request, name, |known: &AclMethod| {
-                if !method.kind.is_empty() && method.kind != known.kind {
-                    return Err(Error::bad_request(
-                        "Changing an auth method's type is not permitted",
-                    ));
-                }
-                Ok(AclMethod {
-                    kind: known.kind.clone(),
-                    ..method.clone()
-                })
-            })
-            .await
+            method.name = name;
+            replace(server, &request, method).await
         }
         "DELETE" => {
             let step = AclCommand::DeleteMethod(name.clone());

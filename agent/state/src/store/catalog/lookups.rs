@@ -108,6 +108,12 @@ impl Lookups {
         };
     }
 
+    /// Each service name without a tag, and then with every tag that an instance carries. Ascending.
+    pub(super) fn name_keys(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        let keys = self.names.keys();
+        keys.map(|(name, tag)| (&**name, tag.as_deref()))
+    }
+
     /// Service names with every tag that an instance carries.
     pub(super) fn names(&self) -> BTreeMap<String, BTreeSet<String>> {
         let mut names: Vec<(String, BTreeSet<String>)> = Vec::new();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::prefetch;
 use super::table::{Catalog, NodeRow, ServiceRow, lower};
 use super::{
     Check, CheckStatus, Node, NodeInfo, Service, ServiceHealth, ServiceNode, ServicesOfNode,
@@ -27,6 +28,21 @@ impl Store {
             .gossip_nodes
             .iter()
             .map(|name| &**name)
+    }
+
+    /// The answer to a [`Query::Services`](crate::Query::Services) without metadata, borrowed: each name without a tag,
+    /// and then with each of its tags. Ascending.
+    pub fn service_names(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        self.tables.catalog.lookups.name_keys()
+    }
+
+    /// The answer to a [`Query::Instances`](crate::Query::Instances), borrowed.
+    pub fn instances<'a>(
+        &'a self,
+        meta: &'a BTreeMap<String, String>,
+    ) -> impl Iterator<Item = (&'a Node, &'a Service)> {
+        let rows = self.tables.catalog.rows_with(meta);
+        rows.flat_map(|row| row.services.values().map(|one| (&*row.node, &**one)))
     }
 
     /// Every name, in lower case, that has instances or mesh endpoints, with indexes that change whenever
@@ -221,10 +237,8 @@ impl Catalog {
         };
         let mut found = Vec::with_capacity(self.lookups.checks_len(status));
         let all = self.nodes.values().flat_map(|row| row.checks.values());
-        found.extend(
-            all.filter(|check| status.is_none_or(|status| check.status == status))
-                .cloned(),
-        );
+        let wanted = all.filter(|check| status.is_none_or(|status| check.status == status));
+        prefetch::extend(&mut found, wanted);
         found
     }
 

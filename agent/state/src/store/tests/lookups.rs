@@ -146,3 +146,24 @@ fn lists_and_deletions_of_keys_are_large_by_their_prefix() {
     assert!(!store.is_slow(&command("many/499", KvOp::DeleteTree)));
     assert!(!store.is_slow(&command("many/", KvOp::Delete)));
 }
+
+#[test]
+fn writing_a_config_entry_is_slow_among_many_because_their_chains_are_compiled() {
+    let mut store = Store::default();
+    let write = |name: u64| {
+        let entry = serde_json::json!({"Kind": "service-resolver", "Name": name.to_string()});
+        let entry = Box::new(crate::entries::read(entry).unwrap());
+        Command::CheckedEntry(crate::ConfigEntryCommand::Set { entry, cas: None })
+    };
+    assert!(!store.is_slow(&write(0)));
+    for index in 1..=130 {
+        store.apply(
+            index,
+            &Stamped {
+                unix_ms: 0,
+                command: write(index),
+            },
+        );
+    }
+    assert!(store.is_slow(&write(0)));
+}

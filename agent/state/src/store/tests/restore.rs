@@ -58,7 +58,7 @@ fn restored_rows_have_the_index_of_the_commit() {
         assert_eq!(f.changed(&query), index, "{query:?}");
     }
     // Locks work on.
-    let session = f.store.sessions().next().unwrap().id;
+    let session = *f.store.tables.sessions.rows.keys().next().unwrap();
     f.apply(Command::SessionDestroy { id: session });
     assert_eq!(f.get("locked").unwrap().meta().session, None);
 }

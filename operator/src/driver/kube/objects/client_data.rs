@@ -7,6 +7,7 @@ use super::pod_template::{DATA, PodRole, push};
 use super::{Object, names, own_name};
 use crate::crd::{ClientPods, ConsulCluster};
 use crate::driver::kube::diff::holds;
+use crate::security;
 
 /// Volume for the gossip state of a client with persistent data.
 const GOSSIP_VOLUME: &str = "consul-gossip";
@@ -24,9 +25,10 @@ pub(super) fn add_to_template(template: &mut Value, cluster: &ConsulCluster, wha
     };
     let pod = &mut template["spec"];
     if what == PodRole::ClientAgents && *host_ports {
+        let api = security::api_ports(cluster);
         let ports = pod["containers"][0]["ports"].as_array_mut();
         for port in ports.into_iter().flatten() {
-            if port["name"] == names::HTTP || port["name"] == names::HTTPS {
+            if api.iter().any(|(name, _)| port["name"] == *name) {
                 port["hostPort"] = port["containerPort"].clone();
             }
         }

@@ -255,6 +255,7 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
     ]);
     args.extend(agent_files::arguments(cluster));
     args.extend(agent_files::federation_arguments(cluster, what.is_server()));
+    args.extend(agent_files::mesh_argument(cluster));
     // Kubernetes would expand `$(`.
     args.extend(spec.extra_args.iter().map(|arg| arg.replace("$(", "$$(")));
     args

@@ -122,7 +122,7 @@ pub(super) fn port(name: &str, number: u16, protocol: &str) -> Value {
     json!({"name": name, "port": number, "targetPort": number, "protocol": protocol})
 }
 
-/// Ports of the agents' HTTP API.
+/// Ports of the agents' HTTP and gRPC APIs.
 fn api(cluster: &ConsulCluster) -> Vec<Value> {
     let ports = security::api_ports(cluster).into_iter();
     ports
@@ -251,7 +251,16 @@ fn policy(cluster: &ConsulCluster) -> Object {
             {"port": services::DNS_PORT, "protocol": "TCP"},
         ]}));
     }
+    allow_grpc(&mut value, cluster);
     Object { kind, value }
+}
+
+/// Opens the gRPC port of `spec.mesh` to all sources, because proxies run in any namespace.
+fn allow_grpc(policy: &mut Value, cluster: &ConsulCluster) {
+    if cluster.spec.has_mesh() {
+        let rule = json!({"ports": [{"port": names::GRPC_PORT, "protocol": "TCP"}]});
+        push(&mut policy["spec"]["ingress"], rule);
+    }
 }
 
 fn has_client_policy(cluster: &ConsulCluster) -> bool {
@@ -276,6 +285,7 @@ fn client_policy(cluster: &ConsulCluster) -> Object {
             {"from": [{"podSelector": {"matchLabels": {names::CLUSTER: name}}}], "ports": [tcp(8301), udp(8301)]},
         ],
     });
+    allow_grpc(&mut value, cluster);
     Object { kind, value }
 }
 

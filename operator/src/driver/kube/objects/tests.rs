@@ -14,6 +14,8 @@ use super::*;
 use crate::crd::{Security, Stage};
 use crate::driver::kube::diff::holds;
 
+mod mesh;
+
 const IMAGE: &str = "example.org/agent:1";
 
 fn cluster(spec: &str) -> ConsulCluster {

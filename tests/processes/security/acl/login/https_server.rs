@@ -10,6 +10,9 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 
+/// The host name in the server's certificate, beside its address. It does not resolve.
+pub(crate) const HOST: &str = "issuer.invalid";
+
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// A request that the server has received.
@@ -51,9 +54,9 @@ impl HttpsServer {
         let ca = new_authority();
         let names = Names {
             common_name: "issuer".into(),
+            dns: vec![HOST.to_owned()],
             ips: vec![IpAddr::V4(Ipv4Addr::LOCALHOST)],
             server: true,
-            ..Names::default()
         };
         let pair = certificate(&ca, &names, DAY).expect("a certificate");
         let chain = CertificateDer::from_pem_slice(pair.cert.as_bytes()).expect("PEM");

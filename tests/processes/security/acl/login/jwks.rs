@@ -1,6 +1,10 @@
 //! Auth methods that fetch the keys of their issuer, from a JWKS URL or by OIDC discovery.
 
-use super::https_server::{HttpsServer, Request, new_authority};
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::thread;
+
+use super::https_server::{HOST, HttpsServer, Request, new_authority};
 use super::*;
 
 /// Settings of an auth method that takes its keys from this server.
@@ -22,6 +26,52 @@ fn refused(http: &Http, name: &str, bearer: &str) -> String {
     let reply = log_in(http, name, bearer);
     assert_eq!(reply.status, 403, "{}", reply.text());
     reply.text()
+}
+
+/// Starts a proxy that tunnels connections for [`HOST`] to this address, and returns its URL.
+fn start_proxy(target: SocketAddr) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    let tunnel = move |mut client: TcpStream| {
+        let lines = BufReader::new(&client).lines().map_while(Result::ok);
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        assert_eq!(head[0], format!("CONNECT {HOST}:443 HTTP/1.1"));
+        let mut server = TcpStream::connect(target)?;
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+        let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+        thread::spawn(move || io::copy(&mut from, &mut to));
+        io::copy(&mut client, &mut server)
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            thread::spawn(move || tunnel(client));
+        }
+    });
+    url
+}
+
+#[test]
+fn an_issuer_and_its_keys_are_reached_through_the_https_proxy() {
+    let (issuer, url) = (Issuer::new("a"), format!("https://{HOST}"));
+    let document = json!({ "issuer": url, "jwks_uri": format!("{url}/keys") });
+    let set = issuer.jwks();
+    let key_server = HttpsServer::new(move |request| match request.line.as_str() {
+        "GET /keys" => (200, set.clone()),
+        _ => (200, document.to_string()),
+    });
+    let proxy = format!("HTTPS_PROXY={}", start_proxy(key_server.address));
+    let mut cluster = Cluster::new();
+    cluster["A"].start_through(&["env", "NO_PROXY=", "no_proxy=", &proxy]);
+    let tokens = format!("tokens {{ initial_management = \"{MANAGEMENT_TOKEN}\" }}");
+    let server = AclServer::start(cluster, &tokens);
+    let config = json!({
+        "OIDCDiscoveryURL": url, "OIDCDiscoveryCACert": key_server.ca,
+        "JWTSupportedAlgs": ["ES256"], "ClaimMappings": { "team": "team" },
+        "BoundAudiences": ["consul"],
+    });
+    create_method(&server.http(), "ci", &config);
+    let bearer = issuer.bearer("web", &json!({ "iss": url }));
+    secret(&log_in(&server.http(), "ci", &bearer));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use agent_types::percent::{SEGMENT, decode, encode};
+use crate::percent::{SEGMENT, decode, encode};
 
 /// The id of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]

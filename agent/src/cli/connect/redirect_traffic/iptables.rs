@@ -1,0 +1,92 @@
+//! Runs iptables.
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+
+use super::rules::{self, Family, Redirection};
+
+/// Waits up to 30 s for another program that changes the tables.
+const WAIT: [&str; 2] = ["-w", "30"];
+
+/// Applies the rules in a network namespace, or in that of this process. The rules of a family change all at once or
+/// not at all.
+pub(super) fn apply(
+    redirection: &Redirection,
+    families: &[Family],
+    namespace: Option<&Path>,
+) -> Result<(), String> {
+    let work = || {
+        if let Some(path) = namespace {
+            enter(path).map_err(|error| {
+                format!(
+                    "cannot enter the network namespace {} of -netns: {error}",
+                    path.display()
+                )
+            })?;
+        }
+        // All tables are read first, so that nothing changes if a family is not available.
+        let mut plans = Vec::new();
+        for family in families {
+            let current = run(program(*family), &["-t", "nat", "-S"], "")?;
+            plans.push((*family, rules::plan(redirection, *family, &current)));
+        }
+        for (family, plan) in plans {
+            run(
+                &format!("{}-restore", program(family)),
+                &["--noflush"],
+                &plan,
+            )?;
+        }
+        Ok(())
+    };
+    // Only this thread enters the namespace, and its children inherit that.
+    let result = std::thread::scope(|scope| scope.spawn(work).join());
+    result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+fn program(family: Family) -> &'static str {
+    match family {
+        Family::V4 => "iptables",
+        Family::V6 => "ip6tables",
+    }
+}
+
+fn enter(namespace: &Path) -> io::Result<()> {
+    let file = File::open(namespace)?;
+    move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
+    Ok(())
+}
+
+/// Runs a program with this input, and returns its output.
+fn run(program: &str, args: &[&str], input: &str) -> Result<String, String> {
+    let cannot_run = |error| format!("cannot run {program}: {error}. Install iptables in PATH.");
+    // Debian leaves these directories out of PATH for users other than root.
+    let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin".into());
+    path.push(":/usr/sbin:/sbin");
+    let mut child = Command::new(program)
+        .env("PATH", path)
+        .args(WAIT)
+        .args(args)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .map_err(cannot_run)?;
+    let written = child
+        .stdin
+        .take()
+        .map(|mut stdin| stdin.write_all(input.as_bytes()));
+    let output = child.wait_with_output().map_err(cannot_run)?;
+    // If it ended early, its message says more than the broken pipe.
+    if !output.status.success() {
+        let message = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("{program} failed: {}", message.trim()));
+    }
+    written.transpose().map_err(cannot_run)?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}

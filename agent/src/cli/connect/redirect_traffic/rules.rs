@@ -1,0 +1,258 @@
+//! The rules of the NAT table, as input for `iptables-restore`. Pure.
+//!
+//! The names of the chains are Consul's, so that these rules replace those that its command has made.
+
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
+
+const INBOUND: &str = "CONSUL_PROXY_INBOUND";
+const INBOUND_REDIRECT: &str = "CONSUL_PROXY_IN_REDIRECT";
+const OUTBOUND: &str = "CONSUL_PROXY_OUTPUT";
+const OUTBOUND_REDIRECT: &str = "CONSUL_PROXY_REDIRECT";
+const DNS: &str = "CONSUL_DNS_REDIRECT";
+const CHAINS: [&str; 5] = [INBOUND, INBOUND_REDIRECT, OUTBOUND, OUTBOUND_REDIRECT, DNS];
+
+/// Which traffic goes to the proxy.
+pub(super) struct Redirection {
+    pub(super) inbound_port: u16,
+    pub(super) outbound_port: u16,
+    pub(super) dns_ip: Option<IpAddr>,
+    /// With a port, only the queries for `dns_ip` are redirected.
+    pub(super) dns_port: Option<u16>,
+    pub(super) excluded_inbound_ports: Vec<Ports>,
+    pub(super) excluded_outbound_ports: Vec<Ports>,
+    pub(super) excluded_networks: Vec<Cidr>,
+    /// Among them is the proxy's.
+    pub(super) excluded_users: Vec<User>,
+}
+
+/// A version of IP. Each has its own tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Family {
+    V4,
+    V6,
+}
+
+impl Family {
+    fn contains(self, ip: IpAddr) -> bool {
+        ip.is_ipv4() == (self == Self::V4)
+    }
+}
+
+/// A port, or the range `FIRST:LAST`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Ports(u16, u16);
+
+impl Ports {
+    pub(super) fn one(port: u16) -> Self {
+        Self(port, port)
+    }
+
+    fn matcher(&self) -> String {
+        match *self {
+            Self(first, last) if first == last => format!("-p tcp --dport {first}"),
+            Self(first, last) => format!("-p tcp --dport {first}:{last}"),
+        }
+    }
+}
+
+impl FromStr for Ports {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (first, last) = text.split_once(':').unwrap_or((text, text));
+        match (first.parse(), last.parse()) {
+            (Ok(first), Ok(last)) if first <= last => Ok(Self(first, last)),
+            _ => Err("expected a port, or FIRST:LAST"),
+        }
+    }
+}
+
+/// An IP address, or a network.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Cidr(IpAddr, u8);
+
+impl FromStr for Cidr {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        const EXPECTED: &str = "expected an IP address, or a network such as 10.0.0.0/8";
+        let (ip, length) = text.split_once('/').unzip();
+        let ip: IpAddr = ip.unwrap_or(text).parse().map_err(|_| EXPECTED)?;
+        let width = if ip.is_ipv4() { 32 } else { 128 };
+        match length.map_or(Ok(width), str::parse) {
+            Ok(length) if length <= width => Ok(Self(ip, length)),
+            _ => Err(EXPECTED),
+        }
+    }
+}
+
+/// A user's ID or name, or a range of IDs. It is one word of a rule.
+#[derive(Debug, Clone)]
+pub(super) struct User(String);
+
+impl FromStr for User {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
+        match !text.is_empty() && !text.starts_with('-') && text.chars().all(is_plain) {
+            true => Ok(Self(text.to_owned())),
+            false => Err("expected the ID or the name of a user"),
+        }
+    }
+}
+
+/// One transaction that replaces earlier rules of this command, and leaves all others. `current` is the NAT table as
+/// `iptables -S` prints it.
+pub(super) fn plan(redirection: &Redirection, family: Family, current: &str) -> String {
+    let mut lines = vec!["*nat".to_owned()];
+    // This creates a chain, or empties it.
+    lines.extend(CHAINS.map(|chain| format!(":{chain} - [0:0]")));
+    let jumps = current.lines().filter_map(jump_to_our_chains);
+    lines.extend(jumps.map(|rule| format!("-D {rule}")));
+    // DNS comes first, so that queries over TCP do not go to the proxy.
+    lines.extend(dns(redirection, family));
+    lines.extend(outbound(redirection, family));
+    lines.extend(inbound(redirection));
+    lines.push("COMMIT\n".to_owned());
+    lines.join("\n")
+}
+
+/// The rule in a line of `iptables -S`, if it leads from a built-in chain to one of ours.
+fn jump_to_our_chains(line: &str) -> Option<&str> {
+    let rule = line.trim_end().strip_prefix("-A ")?;
+    let (chain, _) = rule.split_once(' ')?;
+    let (_, target) = rule.rsplit_once(" -j ")?;
+    (matches!(chain, "PREROUTING" | "OUTPUT") && CHAINS.contains(&target)).then_some(rule)
+}
+
+fn dns(redirection: &Redirection, family: Family) -> Vec<String> {
+    let Some(ip) = redirection.dns_ip.filter(|ip| family.contains(*ip)) else {
+        return Vec::new();
+    };
+    let (only, destination) = match redirection.dns_port {
+        Some(port) => (format!(" -d {ip}"), SocketAddr::new(ip, port).to_string()),
+        None => (String::new(), ip.to_string()),
+    };
+    let rules = ["udp", "tcp"].map(|protocol| {
+        let matcher = format!("-p {protocol}{only} --dport 53");
+        [
+            format!("-A {DNS} {matcher} -j DNAT --to-destination {destination}"),
+            format!("-A OUTPUT {matcher} -j {DNS}"),
+        ]
+    });
+    rules.concat()
+}
+
+fn outbound(redirection: &Redirection, family: Family) -> Vec<String> {
+    let loopback = [
+        Cidr([127, 0, 0, 1].into(), 32),
+        Cidr(std::net::Ipv6Addr::LOCALHOST.into(), 128),
+    ];
+    let users = redirection.excluded_users.iter();
+    let users = users.map(|User(user)| format!("-m owner --uid-owner {user}"));
+    let networks = loopback.iter().chain(&redirection.excluded_networks);
+    let networks = networks.filter(|Cidr(ip, _)| family.contains(*ip));
+    let networks = networks.map(|Cidr(ip, length)| format!("-d {ip}/{length}"));
+    let ports = redirection
+        .excluded_outbound_ports
+        .iter()
+        .map(Ports::matcher);
+    let excluded = users.chain(networks).chain(ports);
+    let chains = ["OUTPUT", OUTBOUND, OUTBOUND_REDIRECT];
+    redirect(chains, excluded, redirection.outbound_port)
+}
+
+fn inbound(redirection: &Redirection) -> Vec<String> {
+    let excluded = redirection
+        .excluded_inbound_ports
+        .iter()
+        .map(Ports::matcher);
+    let chains = ["PREROUTING", INBOUND, INBOUND_REDIRECT];
+    redirect(chains, excluded, redirection.inbound_port)
+}
+
+/// Rules that redirect the TCP traffic of a built-in chain to a local port, unless it matches an exclusion.
+fn redirect(
+    [built_in, filter, redirect]: [&str; 3],
+    excluded: impl Iterator<Item = String>,
+    port: u16,
+) -> Vec<String> {
+    let excluded = excluded.map(|matcher| format!("-A {filter} {matcher} -j RETURN"));
+    let rest = [
+        format!("-A {filter} -p tcp -j {redirect}"),
+        format!("-A {redirect} -p tcp -j REDIRECT --to-ports {port}"),
+        format!("-A {built_in} -p tcp -j {filter}"),
+    ];
+    excluded.chain(rest).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample() -> Redirection {
+        Redirection {
+            inbound_port: 21000,
+            outbound_port: 15001,
+            dns_ip: Some([10, 0, 0, 53].into()),
+            dns_port: None,
+            excluded_inbound_ports: vec!["9000:9002".parse().unwrap()],
+            excluded_outbound_ports: vec![Ports::one(8500)],
+            excluded_networks: ["10.1.0.0/16", "fd00::1"]
+                .map(|t| t.parse().unwrap())
+                .into(),
+            excluded_users: vec!["5995".parse().unwrap()],
+        }
+    }
+
+    #[test]
+    fn plan_removes_only_its_own_jumps_and_puts_exclusions_first() {
+        let current = "-P OUTPUT ACCEPT\n-N CONSUL_PROXY_OUTPUT\n-A OUTPUT -j DOCKER\n\
+                       -A OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT\n-A CONSUL_PROXY_OUTPUT -j CONSUL_PROXY_REDIRECT\n";
+        let wanted = "*nat
+:CONSUL_PROXY_INBOUND - [0:0]
+:CONSUL_PROXY_IN_REDIRECT - [0:0]
+:CONSUL_PROXY_OUTPUT - [0:0]
+:CONSUL_PROXY_REDIRECT - [0:0]
+:CONSUL_DNS_REDIRECT - [0:0]
+-D OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT
+-A CONSUL_DNS_REDIRECT -p udp --dport 53 -j DNAT --to-destination 10.0.0.53
+-A OUTPUT -p udp --dport 53 -j CONSUL_DNS_REDIRECT
+-A CONSUL_DNS_REDIRECT -p tcp --dport 53 -j DNAT --to-destination 10.0.0.53
+-A OUTPUT -p tcp --dport 53 -j CONSUL_DNS_REDIRECT
+-A CONSUL_PROXY_OUTPUT -m owner --uid-owner 5995 -j RETURN
+-A CONSUL_PROXY_OUTPUT -d 127.0.0.1/32 -j RETURN
+-A CONSUL_PROXY_OUTPUT -d 10.1.0.0/16 -j RETURN
+-A CONSUL_PROXY_OUTPUT -p tcp --dport 8500 -j RETURN
+-A CONSUL_PROXY_OUTPUT -p tcp -j CONSUL_PROXY_REDIRECT
+-A CONSUL_PROXY_REDIRECT -p tcp -j REDIRECT --to-ports 15001
+-A OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT
+-A CONSUL_PROXY_INBOUND -p tcp --dport 9000:9002 -j RETURN
+-A CONSUL_PROXY_INBOUND -p tcp -j CONSUL_PROXY_IN_REDIRECT
+-A CONSUL_PROXY_IN_REDIRECT -p tcp -j REDIRECT --to-ports 21000
+-A PREROUTING -p tcp -j CONSUL_PROXY_INBOUND
+COMMIT
+";
+        assert_eq!(plan(&sample(), Family::V4, current), wanted);
+    }
+
+    #[test]
+    fn rules_of_ipv6_have_only_its_addresses() {
+        let rules = plan(&sample(), Family::V6, "");
+        assert!(rules.contains("-d ::1/128 ") && rules.contains("-d fd00::1/128 "));
+        assert!(!rules.contains('.'), "{rules}");
+    }
+
+    #[test]
+    fn values_cannot_add_words_to_a_rule() {
+        for text in ["", "1 -j ACCEPT", "1\n-F", "-F"] {
+            assert!(text.parse::<User>().is_err(), "{text}");
+            assert!(text.parse::<Ports>().is_err(), "{text}");
+            assert!(text.parse::<Cidr>().is_err(), "{text}");
+        }
+        assert!("2:1".parse::<Ports>().is_err());
+        assert!("10.0.0.0/33".parse::<Cidr>().is_err());
+    }
+}

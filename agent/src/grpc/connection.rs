@@ -1,0 +1,162 @@
+//! One HTTP/2 connection: its limits, its calls, and its graceful end.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use hyper::server::conn::http2;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::call::Call;
+use super::{Server, route};
+use crate::connection_limit::refuse;
+use crate::node::Phase;
+use agent_env::BoxStream;
+
+/// What every HTTP/2 client sends first.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// Time limit for the preface. After it, keepalive pings detect silent clients.
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time for running calls to finish when the connection is closed: more than a request waits for a leader by default.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Concurrent calls on one connection. A dataplane has two streams, and one call for each pending DNS query.
+const STREAMS_MAX: u32 = 256;
+
+/// Unread bytes that a client may send on one stream, and on all streams of a connection.
+const STREAM_WINDOW_BYTES: u32 = 64 << 10;
+const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
+
+/// Unsent bytes of a stream above which its next message is not produced.
+const SEND_BUFFER_BYTES: usize = 64 << 10;
+
+const NOT_HTTP2: &str = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\nThis is a gRPC port, which needs HTTP/2. The HTTP API has a port of its own.\n";
+
+/// Whether a listener uses TLS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transport {
+    Plaintext,
+    Tls,
+}
+
+/// Serves a connection until the client closes it, or until it has to connect again.
+pub(super) async fn serve(
+    server: Arc<Server>,
+    stream: BoxStream,
+    from: SocketAddr,
+    transport: Transport,
+) {
+    let mut outdated = pin!(until_outdated(&server, transport));
+    let stream = tokio::select! {
+        biased;
+        () = &mut outdated => return,
+        // Boxed, so that its buffers are not part of every open connection.
+        opened = Box::pin(read_preface(stream)) => match opened {
+            Ok(stream) => stream,
+            Err(error) => return tracing::debug!(target: "grpc", %from, %error, "Handshake failed"),
+        },
+    };
+    let _open = server.usage.connections.open();
+    let closing = CancellationToken::new();
+    let service = hyper::service::service_fn(|request| {
+        let call = Call::new(request, from, closing.clone());
+        route::respond(Arc::clone(&server), call).map(Ok::<_, Infallible>)
+    });
+    let mut calls = Calls::default();
+    let settings = &server.node.config().grpc;
+    let mut connection = http2::Builder::new(calls.started.clone())
+        .timer(TokioTimer::new())
+        .keep_alive_interval(settings.keepalive_interval)
+        .keep_alive_timeout(settings.keepalive_timeout)
+        .max_concurrent_streams(STREAMS_MAX)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_send_buf_size(SEND_BUFFER_BYTES)
+        .auto_date_header(false)
+        .serve_connection(TokioIo::new(stream), service);
+    let ended = tokio::select! {
+        biased;
+        ended = poll_fn(|context| calls.poll_with(&mut connection, context)) => ended,
+        () = &mut outdated => {
+            std::pin::Pin::new(&mut connection).graceful_shutdown();
+            closing.cancel();
+            let draining = poll_fn(|context| calls.poll_with(&mut connection, context));
+            Box::pin(timeout(DRAIN_TIMEOUT, draining)).await.unwrap_or(Ok(()))
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(target: "grpc", %from, %error, "Connection failed");
+    }
+}
+
+/// Completes when the agent leaves or stops, or when the connection may no longer meet the TLS settings.
+async fn until_outdated(server: &Server, transport: Transport) {
+    let (mut phase, mut tls) = (server.node.phase(), server.node.tls().watch_grpc());
+    tokio::select! {
+        biased;
+        () = server.shutdown.cancelled() => {}
+        _ = phase.wait_for(|phase| *phase != Phase::Running) => {}
+        _ = tls.changed(), if transport == Transport::Tls => {}
+    }
+}
+
+/// Waits for the preface, for which hyper has no time limit, and returns the stream with the preface unread.
+async fn read_preface(
+    mut stream: BoxStream,
+) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + Send> {
+    let mut start = [0; PREFACE.len()];
+    timeout(PREFACE_TIMEOUT, stream.read_exact(&mut start)).await??;
+    if start != PREFACE {
+        refuse(stream, NOT_HTTP2).await;
+        return Err(io::Error::other("the client does not use HTTP/2"));
+    }
+    let (reader, writer) = tokio::io::split(stream);
+    Ok(tokio::io::join(PREFACE.chain(reader), writer))
+}
+
+/// The calls of a connection. They run in its task, so they move between threads with it, and end with it.
+#[derive(Default)]
+struct Calls {
+    started: Started,
+    running: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+/// hyper's executor: collects the calls that the connection starts while it is polled.
+#[derive(Clone, Default)]
+struct Started(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Started {
+    fn execute(&self, call: F) {
+        let mut started = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        started.push(call.boxed());
+    }
+}
+
+impl Calls {
+    /// Polls the connection, then the calls that can continue.
+    fn poll_with<C: Future + Unpin>(
+        &mut self,
+        connection: &mut C,
+        context: &mut Context<'_>,
+    ) -> Poll<C::Output> {
+        let ended = connection.poll_unpin(context);
+        let started = self.started.0.lock();
+        let started = std::mem::take(&mut *started.unwrap_or_else(PoisonError::into_inner));
+        self.running.extend(started);
+        while self.running.poll_next_unpin(context) == Poll::Ready(Some(())) {}
+        ended
+    }
+}

@@ -1,0 +1,72 @@
+//! The methods of the server, each with its handler.
+
+use std::sync::Arc;
+
+use tonic::Status;
+
+use super::Server;
+use super::call::{Call, Response};
+use super::services::{self, acl, ca, dataplane, dns, servers};
+use agent_xds::discovery;
+
+/// The variant of xDS that sends all resources at each change.
+const STATE_OF_THE_WORLD: &str =
+    "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
+
+/// Handles one call.
+pub(super) async fn respond(server: Arc<Server>, call: Call) -> Response {
+    server.usage.requests.count();
+    let token = call.token();
+    match call.method() {
+        discovery::METHOD => {
+            // Under a rate limit, other requests could keep new intentions and certificates from a proxy.
+let caller = services::caller(&server.node, &token).without_rate_limits();
+            call.bidirectional(server.usage.streams.open(), |requests| server.mesh.delta(caller, requests))
+        }
+        STATE_OF_THE_WORLD => Status::unimplemented(
+            "only incremental xDS is served: set api_type to DELTA_GRPC in ads_config of Envoy's bootstrap",
+        )
+        .into_http(),
+        "/hashicorp.consul.dns.DNSService/Query" => {
+            let from = call.client().ip();
+            call.unary(|request| dns::query(&server.dns, &token, from, request)).await
+        }
+        _ if server.node.is_server() => respond_as_server(&server, &token, call).await,
+        other => Status::unimplemented(format!(
+            "client agents serve xDS and DNS only: send {other} to a server"
+        ))
+        .into_http(),
+    }
+}
+
+async fn respond_as_server(server: &Server, token: &str, call: Call) -> Response {
+    let node = &services::caller(&server.node, token);
+    let streams = &server.usage.streams;
+    match call.method() {
+        "/hashicorp.consul.acl.ACLService/Login" => {
+            call.unary(|request| acl::login(node, request)).await
+        }
+        "/hashicorp.consul.acl.ACLService/Logout" => {
+            call.unary(|request| acl::logout(node, request)).await
+        }
+        "/hashicorp.consul.connectca.ConnectCAService/Sign" => {
+            call.unary(|request| ca::sign(node, request)).await
+        }
+        "/hashicorp.consul.connectca.ConnectCAService/WatchRoots" => {
+            call.server_streaming(streams.open(), |()| ca::watch_roots(node))
+                .await
+        }
+        "/hashicorp.consul.dataplane.DataplaneService/GetEnvoyBootstrapParams" => {
+            call.unary(|request| dataplane::bootstrap_params(node, request))
+                .await
+        }
+        "/hashicorp.consul.dataplane.DataplaneService/GetSupportedDataplaneFeatures" => {
+            call.unary(|()| dataplane::features(node)).await
+        }
+        "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers" => {
+            call.server_streaming(streams.open(), |request| servers::watch(node, request))
+                .await
+        }
+        other => Status::unimplemented(format!("unknown method {other}")).into_http(),
+    }
+}

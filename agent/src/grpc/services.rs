@@ -1,0 +1,128 @@
+//! Consul's public gRPC services, each with its messages, and what they share: tokens, status codes and watches.
+//!
+//! Requests go through the node like those of the HTTP API, so the same permissions and rate limits apply.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream;
+use tonic::Status;
+
+use super::call::Messages;
+use crate::node::{Error, Node, ReadOptions};
+use agent_state::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Answer, Query};
+
+pub(super) mod acl;
+pub(super) mod ca;
+pub(super) mod dataplane;
+pub(super) mod dns;
+pub(super) mod servers;
+
+/// Longest blocking query of a watch.
+const WAIT_MAX: Duration = Duration::from_secs(300);
+
+/// A handle with the permissions of a call's token. As in Consul, the agent's default token does not apply.
+pub(super) fn caller(node: &Node, token: &str) -> Node {
+    match token {
+        "" if node.config().acl.enabled => node.with_token(ANONYMOUS_SECRET),
+        token => node.with_token(token),
+    }
+}
+
+/// The status for an error. After `ResourceExhausted`, dataplanes move to another server.
+pub(crate) fn status(error: Error) -> Status {
+    let text = error.to_string();
+    match error {
+        Error::Denied(_) if error.is_unknown_token() => Status::unauthenticated(text),
+        Error::Denied(why) => Status::permission_denied(why),
+        Error::RateExceeded | Error::CallRateExceeded => Status::resource_exhausted(text),
+        Error::NoLeader
+        | Error::NoServers
+        | Error::ShuttingDown
+        | Error::NoRoom(_)
+        | Error::Busy
+        | Error::NoPath
+        | Error::Unreachable
+        | Error::LeaderRateExceeded => Status::unavailable(text),
+        Error::Refused(_) => Status::failed_precondition(text),
+        Error::Unknown
+        | Error::NoSuchMember(_)
+        | Error::NoSuchPeer(_)
+        | Error::NoTransferTarget => Status::unknown(text),
+    }
+}
+
+/// Refuses a namespace or partition other than the default one.
+fn check_scope(namespace: &str, partition: &str) -> Result<(), Status> {
+    for (field, name) in [("namespace", namespace), ("partition", partition)] {
+        if !matches!(name, "" | "default") {
+            return Err(Status::invalid_argument(format!(
+                "{field}s are a Consul Enterprise feature: leave {field} empty"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Requires a token that exists and is not the anonymous one, whatever its permissions are.
+async fn require_any_token(node: &Node) -> Result<(), Status> {
+    match node.holder().await.map_err(status)? {
+        Some(holder) if holder.accessor() == ANONYMOUS_ACCESSOR => Err(Status::unauthenticated(
+            "this method needs an ACL token: send one in the metadata field x-consul-token",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Reads from this server's own state, so that proxies can start while there is no leader.
+async fn read_stale(node: &Node, query: Query) -> Result<Answer, Status> {
+    let reply = node.read(query, ReadOptions::stale_after(0, Duration::ZERO));
+    Ok(reply.await.map_err(status)?.answer)
+}
+
+/// Streams a view of a query's answer to the holder of any token: at once, and whenever the view changes. The stream
+/// ends when the token is deleted or expires. Only its start counts against rate limits.
+async fn watch<View: Clone + PartialEq + Send + 'static>(
+    node: &Node,
+    query: Query,
+    view: impl Fn(Answer) -> Result<View, Status> + Copy + Send + Sync + 'static,
+) -> Result<Messages<View>, Status> {
+    require_any_token(node).await?;
+    let first = view(read_stale(&node.as_agent(), query.clone()).await?)?;
+    let node = node.clone().without_rate_limits();
+    let start = (node.as_agent(), query, 0, first.clone());
+    let changes = stream::try_unfold(start, move |(agent, query, mut index, sent)| async move {
+        loop {
+            let next = view(next_answer(&agent, &query, &mut index).await?)?;
+            if next != sent {
+                return Ok(Some((next.clone(), (agent, query, index, next))));
+            }
+        }
+    });
+    let views = stream::iter([Ok(first)]).chain(changes);
+    if !node.config().acl.enabled {
+        return Ok(views.boxed());
+    }
+    let revoked = stream::once(async move { Err(until_revoked(&node).await) });
+    Ok(stream::select(revoked, views).boxed())
+}
+
+/// Completes when the token is no longer valid.
+async fn until_revoked(node: &Node) -> Status {
+    let mut index = 0;
+    loop {
+        // A blocking query fails as soon as its token is gone. This one needs no permission and rarely changes.
+        if let Err(status) = next_answer(node, &Query::CaRoots, &mut index).await {
+            return status;
+        }
+    }
+}
+
+/// Waits for an answer after `index`, and advances that.
+async fn next_answer(node: &Node, query: &Query, index: &mut u64) -> Result<Answer, Status> {
+    let reply = node.read(query.clone(), ReadOptions::stale_after(*index, WAIT_MAX));
+    let reply = reply.await.map_err(status)?;
+    // Index 0 would not block.
+    *index = reply.index.max(1);
+    Ok(reply.answer)
+}

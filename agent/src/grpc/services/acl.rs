@@ -1,0 +1,121 @@
+//! `hashicorp.consul.acl.ACLService`: login and logout with auth methods.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use prost::Message;
+use tonic::Status;
+
+use super::{check_scope, status};
+use crate::node::{Error, Node, ReadOptions};
+use agent_acl::login::Login;
+use agent_state::{AclQuery, AclToken, Query};
+use agent_types::Secret;
+
+/// Longest wait until this server has applied a new token.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Message)]
+pub(crate) struct LoginRequest {
+    #[prost(string, tag = "1")]
+    auth_method: String,
+    #[prost(string, tag = "2")]
+    bearer_token: String,
+    #[prost(btree_map = "string, string", tag = "3")]
+    meta: BTreeMap<String, String>,
+    #[prost(string, tag = "4")]
+    namespace: String,
+    #[prost(string, tag = "5")]
+    partition: String,
+    #[prost(string, tag = "6")]
+    datacenter: String,
+}
+
+#[derive(Message)]
+pub(crate) struct LoginResponse {
+    #[prost(message, optional, tag = "1")]
+    token: Option<LoginToken>,
+}
+
+#[derive(Message)]
+struct LoginToken {
+    #[prost(string, tag = "1")]
+    accessor_id: String,
+    #[prost(string, tag = "2")]
+    secret_id: String,
+}
+
+#[derive(Message)]
+pub(crate) struct LogoutRequest {
+    #[prost(string, tag = "1")]
+    token: String,
+    #[prost(string, tag = "2")]
+    datacenter: String,
+}
+
+/// `Login`: exchanges a bearer token for an ACL token.
+pub(crate) async fn login(node: &Node, request: LoginRequest) -> Result<LoginResponse, Status> {
+    let target = in_datacenter(node, &request.datacenter)?;
+    check_scope(&request.namespace, &request.partition)?;
+    let login = Login {
+        method: request.auth_method,
+        bearer: Secret(request.bearer_token),
+        meta: request.meta,
+    };
+    if let Some(why) = login.invalid() {
+        return Err(Status::invalid_argument(why));
+    }
+    let token = target.login(login).await.map_err(login_status)?.token;
+    if request.datacenter.is_empty() || request.datacenter == node.config().datacenter {
+        wait_until_applied(node, &token).await;
+    }
+    Ok(LoginResponse {
+        token: Some(LoginToken {
+            accessor_id: token.accessor.to_string(),
+            secret_id: token.secret,
+        }),
+    })
+}
+
+/// `Logout`: deletes a token that a login has created. It succeeds if the token is gone already.
+pub(crate) async fn logout(node: &Node, request: LogoutRequest) -> Result<(), Status> {
+    let target = in_datacenter(node, &request.datacenter)?;
+    if request.token.is_empty() {
+        return Err(Status::invalid_argument("token is required"));
+    }
+    match target.with_token(&request.token).logout().await {
+        Err(error) if error.is_unknown_token() => Ok(()),
+        result => result.map_err(status),
+    }
+}
+
+fn in_datacenter(node: &Node, datacenter: &str) -> Result<Node, Status> {
+    match datacenter {
+        _ if !node.config().acl.enabled => Err(Status::failed_precondition("ACL support disabled")),
+        "" => Ok(node.clone()),
+        datacenter => Ok(node.for_datacenter(datacenter)),
+    }
+}
+
+/// The leader may run an older release, so its refusals differ only in their texts.
+fn login_status(error: Error) -> Status {
+    match error {
+        Error::Denied(why) => match why.strip_prefix("ACL not found: ") {
+            Some(unknown_method) => Status::invalid_argument(unknown_method),
+            None if why.contains("rejected the bearer token") => Status::unauthenticated(why),
+            None => Status::permission_denied(why),
+        },
+        other => status(other),
+    }
+}
+
+/// A dataplane uses its token at once, on the same server, which may be a follower.
+async fn wait_until_applied(node: &Node, token: &AclToken) {
+    let options =
+        ReadOptions::stale_after(token.create_index.saturating_sub(1), REPLICATION_TIMEOUT);
+    let agent = node.as_agent().without_rate_limits();
+    // The token exists, whatever the result is.
+    let _ = agent
+        .read(Query::Acl(AclQuery::Token(token.accessor)), options)
+        .await;
+}

@@ -1,0 +1,219 @@
+//! `hashicorp.consul.dataplane.DataplaneService`: what a dataplane needs to start Envoy.
+
+use std::sync::Arc;
+
+use prost::Message;
+use prost_types::value::Kind;
+use prost_types::{ListValue, NullValue, Struct};
+use serde_json::{Map, Value};
+use tonic::Status;
+use uuid::Uuid;
+
+use super::{check_scope, read_stale, require_any_token, status};
+use crate::envoy_admin_log;
+use crate::node::Node;
+use agent_acl::{Access, Resource};
+use agent_state::entries::chain::EntryLookup;
+use agent_state::entries::{self, central_config};
+use agent_state::{Answer, ConfigEntry, Query, ServicesOfNode};
+
+/// Each value of `DataplaneFeatures`, and whether it is supported: watching servers, signing certificates, Envoy's
+/// bootstrap configuration, FIPS.
+const FEATURES: [(i32, bool); 4] = [(1, true), (2, true), (3, true), (4, false)];
+
+/// The kinds of services, in the order of `ServiceKind`, which begins at 1.
+const KINDS: [&str; 6] = [
+    "",
+    "connect-proxy",
+    "mesh-gateway",
+    "terminating-gateway",
+    "ingress-gateway",
+    "api-gateway",
+];
+
+#[derive(Message)]
+pub(crate) struct FeaturesResponse {
+    #[prost(message, repeated, tag = "1")]
+    features: Vec<Feature>,
+}
+
+#[derive(Message)]
+struct Feature {
+    #[prost(int32, tag = "1")]
+    name: i32,
+    #[prost(bool, tag = "2")]
+    supported: bool,
+}
+
+#[derive(Message)]
+pub(crate) struct BootstrapRequest {
+    #[prost(string, tag = "1")]
+    node_id: String,
+    #[prost(string, tag = "2")]
+    node_name: String,
+    /// Newer dataplanes repeat it as `proxy_id`.
+    #[prost(string, tag = "3")]
+    service_id: String,
+    #[prost(string, tag = "4")]
+    partition: String,
+    #[prost(string, tag = "5")]
+    namespace: String,
+}
+
+#[derive(Message)]
+pub(crate) struct BootstrapResponse {
+    #[prost(int32, tag = "1")]
+    service_kind: i32,
+    /// The destination of a sidecar, or the name of a gateway. Newer dataplanes use it if there is no `identity`.
+    #[prost(string, tag = "2")]
+    service: String,
+    #[prost(string, tag = "3")]
+    namespace: String,
+    #[prost(string, tag = "4")]
+    partition: String,
+    #[prost(string, tag = "5")]
+    datacenter: String,
+    #[prost(message, optional, tag = "6")]
+    config: Option<Struct>,
+    #[prost(string, tag = "7")]
+    node_id: String,
+    #[prost(string, tag = "8")]
+    node_name: String,
+    /// The access logs of Envoy's admin interface, each in JSON.
+    #[prost(string, repeated, tag = "9")]
+    access_logs: Vec<String>,
+}
+
+/// The config entries that apply to a proxy itself, without those of its upstreams.
+struct Defaults(Vec<Arc<ConfigEntry>>);
+
+/// `GetSupportedDataplaneFeatures`.
+pub(crate) async fn features(node: &Node) -> Result<FeaturesResponse, Status> {
+    // Counts against the rate limits, so that an overloaded server sends new dataplanes elsewhere.
+    read_stale(node, Query::CaRoots).await?;
+    require_any_token(node).await?;
+    let features = FEATURES.map(|(name, supported)| Feature { name, supported });
+    Ok(FeaturesResponse {
+        features: features.into(),
+    })
+}
+
+/// `GetEnvoyBootstrapParams`: describes a proxy of the catalog. Needs `service:read` on it, and nothing on its node.
+pub(crate) async fn bootstrap_params(
+    node: &Node,
+    request: BootstrapRequest,
+) -> Result<BootstrapResponse, Status> {
+    check_scope(&request.namespace, &request.partition)?;
+    node.holder().await.map_err(status)?;
+    let agent = node.as_agent();
+    let found = services_of_node(&agent, &request).await?;
+    let mut services = found.services.iter();
+    let service = services.find(|service| service.id.eq_ignore_ascii_case(&request.service_id));
+    let service = service.ok_or_else(|| Status::not_found("Service not found"))?;
+    let allowed = node.need(Resource::Service, &service.service, Access::Read);
+    allowed.await.map_err(status)?;
+
+    let proxy = service.mesh.as_ref().map(|mesh| mesh.proxy.as_str());
+    let proxy: Value = serde_json::from_str(proxy.unwrap_or_default()).unwrap_or_default();
+    let name = match proxy["DestinationServiceName"].as_str() {
+        Some(destination) if service.kind == "connect-proxy" => destination,
+        _ => &service.service,
+    };
+    let defaults = Defaults::read(&agent.without_rate_limits(), name).await?;
+    let merged = central_config::merged(name, &proxy, &defaults);
+    let log = envoy_admin_log::logger(&merged["AccessLogs"], None);
+    let log = log.map_err(Status::failed_precondition)?;
+    let kind = (1..).zip(KINDS).find(|(_, kind)| service.kind == *kind);
+    Ok(BootstrapResponse {
+        service_kind: kind.map_or(0, |(number, _)| number),
+        service: name.to_owned(),
+        namespace: "default".to_owned(),
+        partition: "default".to_owned(),
+        datacenter: node.config().datacenter.clone(),
+        config: Some(
+            merged["Config"]
+                .as_object()
+                .map(to_struct)
+                .unwrap_or_default(),
+        ),
+        node_id: found.node.id.map(|id| id.to_string()).unwrap_or_default(),
+        node_name: found.node.node.clone(),
+        access_logs: log.iter().map(Value::to_string).collect(),
+    })
+}
+
+async fn services_of_node(
+    agent: &Node,
+    request: &BootstrapRequest,
+) -> Result<ServicesOfNode, Status> {
+    let not_found = || Status::not_found("node not found");
+    let node = match (request.node_name.as_str(), request.node_id.parse::<Uuid>()) {
+        ("", Err(_)) => {
+            return Err(Status::invalid_argument(
+                "set node_name, or node_id to a UUID",
+            ));
+        }
+        ("", Ok(id)) => {
+            let meta = std::collections::BTreeMap::new();
+            let Answer::Nodes(nodes) = read_stale(agent, Query::Nodes { meta }).await? else {
+                return Err(not_found());
+            };
+            let found = nodes.iter().find(|node| node.id == Some(id));
+            found.ok_or_else(not_found)?.node.clone()
+        }
+        (name, _) => name.to_owned(),
+    };
+    match read_stale(agent, Query::NodeServices { node }).await? {
+        Answer::NodeServices(Some(found)) => Ok(found),
+        _ => Err(not_found()),
+    }
+}
+
+impl Defaults {
+    async fn read(agent: &Node, service: &str) -> Result<Self, Status> {
+        let mut all = Vec::new();
+        for (kind, name) in [("proxy-defaults", "global"), ("service-defaults", service)] {
+            let (kind, name) = (kind.to_owned(), name.to_owned());
+            if let Answer::Entries(found) = read_stale(agent, Query::Entry { kind, name }).await? {
+                all.extend(found);
+            }
+        }
+        Ok(Self(all))
+    }
+}
+
+impl EntryLookup for Defaults {
+    fn find(&self, kind: &str, name: &str) -> Option<Value> {
+        let mut found = self.0.iter().filter(|entry| entry.kind == kind);
+        let found = found.find(|entry| entry.name.eq_ignore_ascii_case(name))?;
+        Some(entries::show(found))
+    }
+
+    fn of_kind(&self, kind: &str) -> Vec<Value> {
+        let found = self.0.iter().filter(|entry| entry.kind == kind);
+        found.map(|entry| entries::show(entry)).collect()
+    }
+}
+
+fn to_struct(fields: &Map<String, Value>) -> Struct {
+    let fields = fields
+        .iter()
+        .map(|(name, value)| (name.clone(), to_value(value)));
+    Struct {
+        fields: fields.collect(),
+    }
+}
+
+fn to_value(value: &Value) -> prost_types::Value {
+    let kind = match value {
+        Value::Null => Kind::NullValue(NullValue::NullValue.into()),
+        Value::Bool(switch) => Kind::BoolValue(*switch),
+        Value::Number(number) => Kind::NumberValue(number.as_f64().unwrap_or_default()),
+        Value::String(text) => Kind::StringValue(text.clone()),
+        Value::Array(items) => Kind::ListValue(ListValue {
+            values: items.iter().map(to_value).collect(),
+        }),
+        Value::Object(fields) => Kind::StructValue(to_struct(fields)),
+    };
+    prost_types::Value { kind: Some(kind) }
+}

@@ -1,0 +1,72 @@
+//! `hashicorp.consul.serverdiscovery.ServerDiscoveryService`: the servers to which a dataplane can move.
+
+use prost::Message;
+use tonic::Status;
+
+use crate::grpc::call::Messages;
+use crate::node::Node;
+use agent_state::{Answer, Query, ServiceHealth};
+
+#[derive(Message)]
+pub(crate) struct WatchServersRequest {
+    #[prost(bool, tag = "1")]
+    wan: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct WatchServersResponse {
+    #[prost(message, repeated, tag = "1")]
+    servers: Vec<Server>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Server {
+    #[prost(string, tag = "1")]
+    id: String,
+    /// Without a port.
+    #[prost(string, tag = "2")]
+    address: String,
+    #[prost(string, tag = "3")]
+    version: String,
+}
+
+/// `WatchServers`: the live servers of this datacenter, now and after each change.
+pub(crate) async fn watch(
+    node: &Node,
+    WatchServersRequest { wan }: WatchServersRequest,
+) -> Result<Messages<WatchServersResponse>, Status> {
+    let query = Query::ServiceHealth {
+        service: "consul".to_owned(),
+        tags: Vec::new(),
+        passing: false,
+    };
+    let view = move |answer: Answer| {
+        let Answer::ServiceHealth(instances) = answer else {
+            return Err(Status::internal("unexpected answer about servers"));
+        };
+        let live = instances.iter().filter(|instance| is_live_server(instance));
+        let servers = live.map(|instance| server(instance, wan)).collect();
+        Ok(WatchServersResponse { servers })
+    };
+    super::watch(node, query, view).await
+}
+
+/// Only gossip's check counts: other checks of the node say nothing about the server.
+fn is_live_server(instance: &ServiceHealth) -> bool {
+    let mut checks = instance.checks.iter();
+    instance.service.id == "consul"
+        && checks.any(|check| {
+            check.check_id == "serfHealth" && check.status == agent_state::CheckStatus::Passing
+        })
+}
+
+fn server(instance: &ServiceHealth, wan: bool) -> Server {
+    let node = &instance.node;
+    let wan_address = node.tagged_addresses.get("wan").filter(|_| wan);
+    let version = instance.service.meta.get("version");
+    Server {
+        id: node.id.map(|id| id.to_string()).unwrap_or_default(),
+        address: wan_address.map_or_else(|| node.address.clone(), ToString::to_string),
+        version: version.map(ToString::to_string).unwrap_or_default(),
+    }
+}

@@ -1,0 +1,96 @@
+//! Blocking queries whose response a write does not change. The clock goes on only while every request waits.
+
+use tokio::time::{Instant, sleep};
+
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Watches `path` while `hidden` is written after a second, and `shown` after two. Returns the second of the response.
+async fn woken_after(bench: &TestServer, path: &str, writes: [(&str, &str); 2]) -> u64 {
+    let first = bench.get(path).await;
+    let (begun, path) = (Instant::now(), format!("{path}&index={}", first.index()));
+    let watch = async { (bench.get(&path).await, begun.elapsed()) };
+    let write = async {
+        for (path, body) in writes {
+            sleep(SECOND).await;
+            bench.put(path, body).await.is(200, "true");
+        }
+    };
+    let ((woken, time), ()) = tokio::join!(watch, write);
+    assert!(woken.index() > first.index(), "{woken:?}");
+    time.as_secs()
+}
+
+fn instance(id: &str, name: &str, tag: &str) -> String {
+    let service = json!({"ID": id, "Service": name, "Tags": [tag]});
+    json!({"Node": id, "Address": "10.0.0.2", "Service": service}).to_string()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_that_is_not_selected_does_not_end_a_blocking_query() {
+    let (hidden, shown) = (instance("1", "web", "old"), instance("2", "web", "new"));
+    for path in [
+        "/v1/health/service/web?tag=new",
+        "/v1/catalog/service/web?filter=ServiceID==2",
+        "/v1/catalog/services?filter=new%20in%20ServiceTags",
+    ] {
+        let writes = [&hidden, &shown].map(|body| ("/v1/catalog/register", body.as_str()));
+        assert_eq!(
+            woken_after(&TestServer::new(), path, writes).await,
+            2,
+            "{path}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_config_entry_does_not_end_a_blocking_query() {
+    let writes = [
+        (
+            "/v1/config",
+            r#"{"Kind": "service-resolver", "Name": "db"}"#,
+        ),
+        (
+            "/v1/config",
+            r#"{"Kind": "service-defaults", "Name": "web", "Protocol": "http"}"#,
+        ),
+    ];
+    for path in [
+        "config/service-defaults",
+        "config/service-defaults/web",
+        "discovery-chain/web",
+    ] {
+        let path = format!("/v1/{path}?wait=1m");
+        assert_eq!(
+            woken_after(&TestServer::new(), &path, writes).await,
+            2,
+            "{path}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_that_the_token_hides_does_not_end_a_blocking_query() {
+    let bench = TestServer::with_acls();
+    bench.put("/v1/kv/secret/1", "").await.is(200, "true");
+    bench.grant(r#"key_prefix "" { policy = "list" } key_prefix "secret/" { policy = "deny" }"#);
+    let writes = [("/v1/kv/secret/2", ""), ("/v1/kv/open", "")];
+    assert_eq!(woken_after(&bench, "/v1/kv/?keys&token=t", writes).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unchanged_response_comes_at_the_end_of_the_wait_with_the_new_index() {
+    let bench = TestServer::new();
+    let path = "/v1/health/service/web?tag=new&wait=16s";
+    let (index, begun) = (bench.get(path).await.index(), Instant::now());
+    let write = async {
+        sleep(10 * SECOND).await;
+        let hidden = instance("1", "web", "old");
+        bench.put("/v1/catalog/register", hidden).await;
+    };
+    let path = format!("{path}&index={index}");
+    let (response, ()) = tokio::join!(bench.get(&path), write);
+    assert!(response.index() > index, "{response:?}");
+    assert_eq!(begun.elapsed().as_secs(), 16);
+}

@@ -1,0 +1,64 @@
+//! The control plane for Envoy: reads what each connected proxy depends on, and sends it its resources.
+//!
+//! `agent_xds` decides what those are. `session` drives one stream. `watches` shares blocking queries among all streams,
+//! and `read` runs them. docs/internals/mesh.md gives the reasons.
+
+mod inputs;
+mod prepared_query;
+mod read;
+mod session;
+mod watches;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use tonic::{Status, Streaming};
+
+use crate::metrics::Metrics;
+use crate::node::Node;
+use agent_xds::Encoder;
+use agent_xds::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
+use session::Session;
+use watches::Watches;
+
+/// What all streams of an agent share. It does nothing while no proxy is connected.
+pub(crate) struct ControlPlane {
+    node: Node,
+    metrics: Arc<Metrics>,
+    watches: Arc<Watches>,
+    encoder: Encoder,
+    streams: AtomicUsize,
+}
+
+impl ControlPlane {
+    pub(crate) fn new(node: Node, metrics: Arc<Metrics>) -> Arc<Self> {
+        Arc::new(Self {
+            watches: Watches::new(node.clone()),
+            node,
+            metrics,
+            encoder: Encoder::default(),
+            streams: AtomicUsize::new(0),
+        })
+    }
+
+    /// Serves a delta ADS stream with the permissions of `caller`. An error is the last item.
+    pub(crate) fn delta(
+        self: &Arc<Self>,
+        caller: Node,
+        requests: Streaming<DeltaDiscoveryRequest>,
+    ) -> BoxStream<'static, Result<DeltaDiscoveryResponse, Status>> {
+        let threads = self.node.env().threads.clone();
+        let session = Box::new(Session::new(self.clone(), caller, requests));
+        let responses = stream::unfold(Some(session), move |session| {
+            threads.pooled(async move {
+                let mut session = session?;
+                let response = session.next_response().await.transpose()?;
+                let session = response.is_ok().then_some(session);
+                Some((response, session))
+            })
+        });
+        responses.boxed()
+    }
+}

@@ -1,0 +1,344 @@
+//! What a watch reads, with which query, and who may share the answer.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::prepared_query::Execution;
+use crate::ca::{self, spiffe};
+use crate::http::HealthView;
+use crate::node::{Error, LeafWatch, Node, ReadOptions};
+use agent_acl::{Access, ResolvedToken, Resource};
+use agent_env::with_jitter;
+use agent_state::entries::binding::{HTTP_ROUTE, TCP_ROUTE};
+use agent_state::entries::intentions::End;
+use agent_state::filter::{Filter, schema};
+use agent_state::{AclQuery, Answer, CaRoots, GraphQuery, Query, Service, ServiceHealth, entries};
+use agent_xds::{Chain, Fact, Instances, Need, Selection, Source};
+
+/// Longest blocking query, before jitter. A server that is cut off from the leader shows that only to the next one.
+const WAIT: Duration = Duration::from_secs(15);
+
+/// Shortest time between two reports of changed ACLs. Each wakes every stream, and each login is one.
+const GRANTS_PAUSE: Duration = Duration::from_millis(250);
+
+/// Pause after a blocking query that has ended without a change, as they do at once on a server that leaves.
+const UNCHANGED_PAUSE: Duration = Duration::from_millis(50);
+
+/// How often the list of datacenters is read. It has no blocking query.
+const DATACENTERS_INTERVAL: Duration = Duration::from_secs(3);
+
+/// What a watch reads.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Topic {
+    Need(Need),
+    /// The services of a node in the catalog.
+    Registrations(String),
+    /// Changes whenever the permissions of a token may have.
+    Grants,
+}
+
+/// The answer to a [`Topic`].
+#[derive(PartialEq)]
+pub(super) enum Observation {
+    Fact(Fact),
+    Registrations(Vec<Arc<Service>>),
+    Grants(u64),
+    /// In place of registrations: this server has no leader, so it may miss changes that other servers have.
+    NoLeader,
+}
+
+/// Reads one topic again and again.
+pub(super) struct Reader {
+    topic: Arc<Topic>,
+    query: Blocking,
+    /// Only for the topics that these read.
+    leaf: Option<LeafWatch>,
+    prepared_query: Option<Box<Execution>>,
+}
+
+/// A sequence of blocking queries.
+#[derive(Default)]
+pub(super) struct Blocking {
+    /// Of the last answer; 0 if there is none.
+    index: u64,
+    /// Whether an answer that ACLs have filtered is an error, because other tokens wait for it.
+    is_shared: bool,
+    /// Whether ACLs have removed something from the last answer.
+    is_filtered: bool,
+}
+
+impl Topic {
+    /// The datacenter that answers, where it may be another one.
+    fn datacenter(&self) -> Option<&str> {
+        match self {
+            Self::Need(Need::Instances(selection)) => Some(&selection.datacenter),
+            Self::Need(Need::Services { datacenter, .. }) => Some(datacenter),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_remote(&self, own_datacenter: &str) -> bool {
+        self.datacenter().is_some_and(|name| name != own_datacenter)
+    }
+
+    /// Whether a token gets the same answer as one that may read everything.
+    pub(super) fn is_whole_for(&self, token: &ResolvedToken, own_datacenter: &str) -> bool {
+        let need = match self {
+            // A token may have other permissions there, or none.
+            _ if self.is_remote(own_datacenter) => return false,
+            Self::Grants => return true,
+            Self::Registrations(_) => return token.sees_catalog(),
+            Self::Need(need) => need,
+        };
+        match need {
+            Need::Roots | Need::Datacenters => true,
+            Need::Leaf { service, .. } => token.may(Resource::Service, service, Access::Write),
+            Need::Instances(selection) if selection.source == Source::PreparedQuery => false,
+            Need::Instances(_) | Need::Services { .. } | Need::GatewayServices(_) => {
+                token.sees_catalog()
+            }
+            Need::Entries(HTTP_ROUTE | TCP_ROUTE) => token.may(Resource::Mesh, "", Access::Read),
+            Need::Entries(_) => false,
+            Need::Entry { .. }
+            | Need::IntentionsTo(_)
+            | Need::IntentionsFrom(_)
+            | Need::Chain(_) => {
+                query_of(need).is_some_and(|query| token.check_query(&query).is_ok())
+            }
+        }
+    }
+}
+
+impl fmt::Display for Topic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let need = match self {
+            Self::Registrations(node) => return write!(f, "the services of the node {node:?}"),
+            Self::Grants => return write!(f, "changes of ACLs"),
+            Self::Need(need) => need,
+        };
+        match need {
+            Need::Roots => write!(f, "the CA roots"),
+            Need::Leaf { service, .. } => write!(f, "the certificate of {service:?}"),
+            Need::Entry { kind, name } => write!(f, "the {kind} entry {name:?}"),
+            Need::Entries(kind) => write!(f, "the {kind} entries"),
+            Need::IntentionsTo(service) => write!(f, "the intentions to {service:?}"),
+            Need::IntentionsFrom(service) => write!(f, "the intentions from {service:?}"),
+            Need::Chain(request) => write!(f, "the discovery chain of {:?}", request.service),
+            Need::Instances(of) => write!(f, "the instances of {:?} in {}", of.name, of.datacenter),
+            Need::GatewayServices(gateway) => write!(f, "the services of the gateway {gateway:?}"),
+            Need::Services { datacenter, .. } => write!(f, "the services in {datacenter}"),
+            Need::Datacenters => write!(f, "the list of datacenters"),
+        }
+    }
+}
+
+impl Blocking {
+    /// The first answer at once, and each further one when it may have changed.
+    ///
+    /// Reads are never stale: a server that has just started would answer that there are no intentions.
+    pub(super) async fn next(&mut self, node: &Node, query: &Query) -> Result<Answer, Error> {
+        let min_index = std::mem::take(&mut self.index);
+        let options = ReadOptions {
+            min_index,
+            wait: match min_index {
+                0 => Duration::ZERO,
+                _ => with_jitter(WAIT, &*node.env().random),
+            },
+            ..ReadOptions::default()
+        };
+        let reply = node.find(query, &options, None).await?.reply(query).await;
+        if reply.filtered && self.is_shared {
+            return Err(Error::Denied("a token has lost a permission".to_owned()));
+        }
+        if reply.index == min_index {
+            sleep(UNCHANGED_PAUSE).await;
+        }
+        (self.index, self.is_filtered) = (reply.index, reply.filtered);
+        Ok(reply.answer)
+    }
+}
+
+impl Reader {
+    pub(super) fn new(topic: Arc<Topic>, is_shared: bool) -> Self {
+        Self {
+            topic,
+            query: Blocking {
+                is_shared,
+                ..Blocking::default()
+            },
+            leaf: None,
+            prepared_query: None,
+        }
+    }
+
+    /// The first observation at once, and each further one when it may have changed.
+    pub(super) async fn next(&mut self, node: &Node) -> Result<Observation, Error> {
+        match &*self.topic.clone() {
+            Topic::Need(need) => self.fact(node, need).await.map(Observation::Fact),
+            Topic::Grants => {
+                sleep(GRANTS_PAUSE).await;
+                self.query.next(node, &Query::Acl(AclQuery::Grants)).await?;
+                Ok(Observation::Grants(self.query.index))
+            }
+            Topic::Registrations(name) => {
+                let query = Query::NodeServices { node: name.clone() };
+                let Answer::NodeServices(found) = self.query.next(node, &query).await? else {
+                    return Err(Error::Unknown);
+                };
+                Ok(Observation::Registrations(
+                    found.map(|found| found.services).unwrap_or_default(),
+                ))
+            }
+        }
+    }
+
+    async fn fact(&mut self, node: &Node, need: &Need) -> Result<Fact, Error> {
+        let there = self
+            .topic
+            .datacenter()
+            .map(|name| node.for_datacenter(name));
+        let node = there.as_ref().unwrap_or(node);
+        if let Some(query) = query_of(need) {
+            let answer = self.query.next(node, &query).await?;
+            return match need {
+                Need::Entries(kind) if self.query.is_filtered => Ok(Fact::Unavailable(format!(
+                    "cannot read the {kind} entries: give the token the permission mesh:read"
+                ))),
+                _ => fact_of(need, answer),
+            };
+        }
+        match need {
+            Need::Leaf { service, hosts } => {
+                let watch = self
+                    .leaf
+                    .get_or_insert_with(|| node.watch_leaf(service, hosts));
+                let leaf = Box::pin(watch.next(node)).await?;
+                Ok(Fact::Leaf {
+                    certificate: leaf.signed.cert.clone(),
+                    private_key: leaf.private_key.clone(),
+                })
+            }
+            Need::Instances(selection) => {
+                let execution = self.prepared_query.get_or_insert_default();
+                Box::pin(execution.next(node, selection))
+                    .await
+                    .map(Fact::Instances)
+            }
+            _ => {
+                if std::mem::replace(&mut self.query.index, 1) > 0 {
+                    sleep(DATACENTERS_INTERVAL).await;
+                }
+                let datacenters = Box::pin(node.datacenters()).await?;
+                let mut names: Vec<String> = datacenters.into_iter().map(|one| one.name).collect();
+                names.sort();
+                Ok(Fact::Names(names))
+            }
+        }
+    }
+}
+
+/// The query that answers a need; `None` for certificates, prepared queries and datacenters.
+fn query_of(need: &Need) -> Option<Query> {
+    let intentions = |end: End, service: &String| {
+        let services = vec![service.clone()];
+        Query::Graph(GraphQuery::Matching { end, services })
+    };
+    Some(match need {
+        Need::Leaf { .. } | Need::Datacenters => return None,
+        Need::Roots => Query::CaRoots,
+        Need::Entry { kind, name } => Query::Entry {
+            kind: (*kind).to_owned(),
+            name: name.clone(),
+        },
+        Need::Entries(kind) => Query::Entries {
+            kind: (*kind).to_owned(),
+        },
+        Need::IntentionsTo(service) => intentions(End::Destination, service),
+        Need::IntentionsFrom(service) => intentions(End::Source, service),
+        Need::Chain(request) => Query::Chain(Box::new(request.clone())),
+        Need::GatewayServices(gateway) => Query::GatewayServices {
+            gateway: gateway.clone(),
+        },
+        Need::Services { group, .. } => Query::ServiceGroup(*group),
+        Need::Instances(selection) => {
+            let (service, tags, passing) = (selection.name.clone(), Vec::new(), false);
+            match selection.source {
+                Source::PreparedQuery => return None,
+                Source::Mesh => Query::MeshHealth {
+                    service,
+                    tags,
+                    passing,
+                },
+                Source::Service | Source::MeshGateway => Query::ServiceHealth {
+                    service,
+                    tags,
+                    passing,
+                },
+            }
+        }
+    })
+}
+
+fn fact_of(need: &Need, answer: Answer) -> Result<Fact, Error> {
+    Ok(match (need, answer) {
+        (_, Answer::CaRoots(roots)) => roots_of(&roots).ok_or(ca::Error::Uninitialized)?,
+        // The age of routes decides among them.
+        (Need::Entries(_), Answer::Entries(found)) => {
+            let with_age = found.iter().map(|one| {
+                let mut fields = entries::body(one);
+                fields["CreateIndex"] = one.create_index.into();
+                fields
+            });
+            Fact::Entries(with_age.collect())
+        }
+        (_, Answer::Entries(found)) => {
+            Fact::Entries(found.iter().map(|one| entries::body(one)).collect())
+        }
+        (_, Answer::Services(found)) => Fact::Names(found.into_keys().collect()),
+        (_, Answer::GatewayServices(mut found)) => {
+            found.iter_mut().for_each(|row| row.modify_index = 0);
+            Fact::GatewayServices(found)
+        }
+        (Need::Chain(request), Answer::Chain(json)) => {
+            match json.and_then(|json| Chain::parse(&json).map_err(|error| error.to_string())) {
+                Ok(chain) => Fact::Chain(chain),
+                Err(why) => Fact::Unavailable(format!(
+                    "the upstream {:?} is left out: {why}",
+                    request.service
+                )),
+            }
+        }
+        (Need::Instances(selection), Answer::ServiceHealth(rows)) => {
+            Fact::Instances(subset(selection, rows)?)
+        }
+        _ => return Err(Error::Unknown),
+    })
+}
+
+fn roots_of(roots: &CaRoots) -> Option<Fact> {
+    let lines = roots
+        .roots
+        .iter()
+        .map(|root| format!("{}\n", root.root_cert.trim_end()));
+    Some(Fact::Roots {
+        trust_domain: spiffe::trust_domain(roots.active().and(roots.cluster_id)?),
+        certificates: lines.collect(),
+    })
+}
+
+fn subset(selection: &Selection, mut rows: Vec<ServiceHealth>) -> Result<Instances, Error> {
+    if !selection.filter.is_empty() {
+        let filter = Filter::new(&selection.filter, &schema::SERVICE_HEALTH);
+        let filter = filter.map_err(|error| Error::Refused(error.to_string()))?;
+        rows.retain(|row| filter.keeps(&HealthView::of(row)));
+    }
+    Ok(Instances::new(
+        selection,
+        &selection.name,
+        &selection.datacenter,
+        &rows,
+    ))
+}

@@ -1,0 +1,254 @@
+//! Watches that streams share. Each runs one blocking query, however many proxies depend on its answer.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::read::{Observation, Reader, Topic};
+use crate::node::{Error, Node};
+use agent_env::Backoff;
+use agent_xds::Fact;
+
+/// Pauses after a read that has failed.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(3));
+
+/// How long the configuration of a proxy waits for the first answer of another datacenter.
+const REMOTE_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Failures in a row after which a watch logs a warning. A change of the leader causes fewer.
+const FAILURES_BEFORE_WARNING: u32 = 5;
+
+/// The running watches of an agent.
+pub(super) struct Watches {
+    node: Node,
+    running: Mutex<BTreeMap<Key, Running>>,
+    next_id: AtomicU64,
+}
+
+/// A stream, as watches know it.
+pub(super) struct Subscriber {
+    id: u64,
+    /// A handle with the stream's token.
+    pub(super) node: Node,
+    /// Notified when one of its watches has a new observation.
+    pub(super) changed: Notify,
+}
+
+/// Keeps a watch running.
+pub(super) struct Subscription {
+    watches: Arc<Watches>,
+    watch: Arc<Watch>,
+    subscriber: u64,
+}
+
+/// Who may share a watch.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Audience {
+    /// All whose tokens may read the whole answer.
+    Shared,
+    /// Streams with this token, for which the servers may filter the answer.
+    Token(Arc<str>),
+}
+
+type Key = (Arc<Topic>, Audience);
+
+/// A watch with its task.
+type Running = (Arc<Watch>, AbortOnDropHandle<()>);
+
+struct Watch {
+    topic: Arc<Topic>,
+    audience: Audience,
+    state: Mutex<State>,
+    /// Notified when the subscriber whose token is in use has gone.
+    reader_left: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    latest: Option<Arc<Observation>>,
+    subscribers: BTreeMap<u64, Arc<Subscriber>>,
+    /// The subscriber whose token the reads use.
+    reader: u64,
+}
+
+/// A panic leaves no change half done.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Watches {
+    pub(super) fn new(node: Node) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            running: Mutex::default(),
+            next_id: AtomicU64::new(0),
+        })
+    }
+
+    pub(super) fn new_subscriber(&self, node: Node) -> Arc<Subscriber> {
+        Arc::new(Subscriber {
+            id: self.next_id.fetch_add(1, Ordering::Relaxed),
+            node,
+            changed: Notify::new(),
+        })
+    }
+
+    /// Joins a watch, and starts it if necessary. A subscriber must not join one twice.
+    pub(super) fn subscribe(
+        self: &Arc<Self>,
+        topic: Arc<Topic>,
+        audience: Audience,
+        subscriber: &Arc<Subscriber>,
+    ) -> Subscription {
+        let mut running = lock(&self.running);
+        let (watch, _) =
+            running
+                .entry((topic, audience))
+                .or_insert_with_key(|(topic, audience)| {
+                    let state = State {
+                        subscribers: BTreeMap::from([(subscriber.id, subscriber.clone())]),
+                        ..State::default()
+                    };
+                    let watch = Arc::new(Watch {
+                        topic: topic.clone(),
+                        audience: audience.clone(),
+                        state: Mutex::new(state),
+                        reader_left: Notify::new(),
+                    });
+                    let task = self.node.env().threads.pooled(watch.clone().run());
+                    (watch, AbortOnDropHandle::new(tokio::spawn(task)))
+                });
+        lock(&watch.state)
+            .subscribers
+            .insert(subscriber.id, subscriber.clone());
+        Subscription {
+            watches: self.clone(),
+            watch: watch.clone(),
+            subscriber: subscriber.id,
+        }
+    }
+}
+
+impl Subscription {
+    pub(super) fn topic(&self) -> &Arc<Topic> {
+        &self.watch.topic
+    }
+
+    pub(super) fn audience(&self) -> &Audience {
+        &self.watch.audience
+    }
+
+    /// The latest observation; `None` before the first.
+    pub(super) fn latest(&self) -> Option<Arc<Observation>> {
+        lock(&self.watch.state).latest.clone()
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let mut running = lock(&self.watches.running);
+        let mut state = lock(&self.watch.state);
+        state.subscribers.remove(&self.subscriber);
+        if state.subscribers.is_empty() {
+            drop(state);
+            running.remove(&(self.watch.topic.clone(), self.watch.audience.clone()));
+        } else if state.reader == self.subscriber {
+            self.watch.reader_left.notify_one();
+        }
+    }
+}
+
+impl Watch {
+    /// Publishes each new observation. While no server answers, the last one stays.
+    async fn run(self: Arc<Self>) {
+        let mut reader = Reader::new(self.topic.clone(), self.audience == Audience::Shared);
+        let (mut pauses, mut failures) = (PAUSES, 0);
+        while let Some(node) = self.reader() {
+            let is_remote = self.topic.is_remote(&node.config().datacenter);
+            let result = {
+                let mut next = pin!(reader.next(&node));
+                loop {
+                    tokio::select! {
+                        result = &mut next => break Some(result),
+                        () = self.reader_left.notified() => break None,
+                        () = sleep(REMOTE_WAIT_MAX), if is_remote && !self.has_answer() => {
+                            self.publish_unavailable("its datacenter does not answer");
+                        }
+                    }
+                }
+            };
+            let error = match result {
+                None => continue,
+                Some(Ok(observation)) => {
+                    (pauses, failures) = (PAUSES, 0);
+                    self.publish(observation);
+                    continue;
+                }
+                Some(Err(error)) => error,
+            };
+            if self.is_final(&error) || is_remote && !self.has_answer() {
+                self.publish_unavailable(&error.to_string());
+            }
+            if let (Topic::Registrations(_), Error::NoLeader) = (&*self.topic, &error)
+                && node.is_server()
+            {
+                self.publish(Observation::NoLeader);
+            }
+            failures += 1;
+            if failures == FAILURES_BEFORE_WARNING {
+                tracing::warn!(target: "envoy", "cannot read {}, still trying: {error}", self.topic);
+            }
+            // The token may be the cause, so the next attempt has that of another subscriber.
+            lock(&self.state).reader += 1;
+            sleep(pauses.next_pause(&*node.env().random)).await;
+        }
+    }
+
+    /// A handle with the token of a subscriber.
+    fn reader(&self) -> Option<Node> {
+        let mut state = lock(&self.state);
+        let from_reader = state.subscribers.range(state.reader..).map(|(_, one)| one);
+        let subscriber = from_reader
+            .chain(state.subscribers.values())
+            .next()?
+            .clone();
+        state.reader = subscriber.id;
+        Some(subscriber.node.clone())
+    }
+
+    /// Whether an error is the answer for all subscribers. A deleted token is not: its streams end, and their proxies keep
+    /// what they have.
+    fn is_final(&self, error: &Error) -> bool {
+        self.audience != Audience::Shared
+            && matches!(error, Error::Denied(_))
+            && !error.is_unknown_token()
+    }
+
+    fn has_answer(&self) -> bool {
+        lock(&self.state).latest.is_some()
+    }
+
+    fn publish_unavailable(&self, why: &str) {
+        let why = format!("cannot read {}: {why}", self.topic);
+        self.publish(Observation::Fact(Fact::Unavailable(why)));
+    }
+
+    fn publish(&self, observation: Observation) {
+        // Compared without the lock, because it may be large. Only this task publishes.
+        let latest = lock(&self.state).latest.clone();
+        if latest.as_deref() == Some(&observation) {
+            return;
+        }
+        let mut state = lock(&self.state);
+        state.latest = Some(Arc::new(observation));
+        for subscriber in state.subscribers.values() {
+            subscriber.changed.notify_one();
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Binds routes to the listeners of an API gateway. Pure.
+//!
+//! The status of gateways and routes, and the configuration of Envoy, are both made from the result of [`bind`].
+
+mod hostnames;
+mod routes;
+pub(crate) mod status;
+
+#[cfg(test)]
+mod tests;
+
+use serde_json::Value;
+
+use super::gateways::API;
+use super::validation::{list, text};
+
+pub use routes::services;
+
+/// Kind of the routes of `http` listeners.
+pub const HTTP_ROUTE: &str = "http-route";
+/// Kind of the routes of `tcp` listeners.
+pub const TCP_ROUTE: &str = "tcp-route";
+/// Kind of the certificates that are stored in their entry.
+pub const INLINE_CERTIFICATE: &str = "inline-certificate";
+/// Kind of the certificates that are files on the gateway's machine.
+pub const FILE_CERTIFICATE: &str = "file-system-certificate";
+
+/// Looks up what gateways and routes refer to.
+pub trait References {
+    /// Whether there is this config entry.
+    fn has_certificate(&self, kind: &'static str, name: &str) -> bool;
+
+    /// The protocol of a service's discovery chain; `None` if the caller may not read it.
+    ///
+    /// # Errors
+    /// If the chain does not compile.
+    fn protocol(&self, service: &str) -> Result<Option<String>, String>;
+}
+
+/// The listeners of a gateway with their routes.
+pub struct Binding<'a> {
+    /// All its listeners.
+    pub listeners: Vec<Listener<'a>>,
+    /// Each reference of a route to the gateway.
+    pub attachments: Vec<Attachment<'a>>,
+}
+
+/// A listener of a gateway. It is served if it has routes.
+pub struct Listener<'a> {
+    /// Its block in the entry.
+    pub settings: &'a Value,
+    /// Kind and name of its certificates, or the name of one that does not exist.
+    pub certificates: Result<Vec<(&'static str, &'a str)>, &'a str>,
+    /// Its routes, oldest first.
+    pub routes: Vec<BoundRoute<'a>>,
+    /// An earlier listener with the same port.
+    port_owner: Option<&'a str>,
+    /// Whether a second TCP route refers to it.
+    has_route_conflict: bool,
+}
+
+/// A route of a listener.
+pub struct BoundRoute<'a> {
+    /// Its entry.
+    pub entry: &'a Value,
+    /// The host names that both accept, in lower case. `*` stands for all.
+    pub hostnames: Vec<String>,
+}
+
+/// A reference of a route to a gateway.
+pub struct Attachment<'a> {
+    /// The route's entry.
+    pub route: &'a Value,
+    /// The reference in its `Parents`.
+    parent: &'a Value,
+    /// Why it is bound to no listener, if so.
+    pub result: Result<(), String>,
+}
+
+/// Binds those of `routes` to a gateway that refer to it. Routes are ordered by `CreateIndex`, and then by name.
+pub fn bind<'a>(
+    gateway: &'a Value,
+    routes: impl IntoIterator<Item = &'a Value>,
+    references: &dyn References,
+) -> Binding<'a> {
+    let all = list(gateway, "Listeners");
+    let listeners = all.iter().enumerate().map(|(at, settings)| {
+        let owner = all[..at].iter().find(|one| one["Port"] == settings["Port"]);
+        Listener {
+            settings,
+            certificates: certificates(settings, references),
+            routes: Vec::new(),
+            port_owner: owner.map(|one| text(one, "Name")),
+            has_route_conflict: false,
+        }
+    });
+    let mut binding = Binding {
+        listeners: listeners.collect(),
+        attachments: Vec::new(),
+    };
+    let name = text(gateway, "Name").to_lowercase();
+    let is_here = |parent: &&Value| gateway_of(parent).as_ref() == Some(&name);
+    let mut routes: Vec<&Value> = routes.into_iter().collect();
+    routes.retain(|route| list(route, "Parents").iter().any(|one| is_here(&one)));
+    routes.sort_by_key(|route| (route["CreateIndex"].as_u64(), text(route, "Name")));
+    for route in routes {
+        let accepted = routes::accept(route, references);
+        for parent in list(route, "Parents").iter().filter(is_here) {
+            let result = match &accepted {
+                Ok(()) => attach(&mut binding.listeners, route, text(parent, "SectionName")),
+                Err(refusal) => Err(format!("route has not been accepted: {}", refusal.message)),
+            };
+            binding.attachments.push(Attachment {
+                route,
+                parent,
+                result,
+            });
+        }
+    }
+    binding
+}
+
+/// The name of the gateway that a parent refers to, in lower case.
+fn gateway_of(parent: &Value) -> Option<String> {
+    let is_gateway = matches!(text(parent, "Kind"), "" | API) && is_local(parent);
+    is_gateway.then(|| text(parent, "Name").to_lowercase())
+}
+
+/// There are no other namespaces and partitions, and a reference to one must not find what has its name here.
+fn is_local(reference: &Value) -> bool {
+    let is_default = |scope: &str| matches!(text(reference, scope), "" | "default");
+    is_default("Namespace") && is_default("Partition")
+}
+
+fn certificates<'a>(
+    listener: &'a Value,
+    references: &dyn References,
+) -> Result<Vec<(&'static str, &'a str)>, &'a str> {
+    let find = |reference: &'a Value| {
+        let name = text(reference, "Name");
+        let kind = match text(reference, "Kind") {
+            "" | INLINE_CERTIFICATE => INLINE_CERTIFICATE,
+            FILE_CERTIFICATE => FILE_CERTIFICATE,
+            _ => return Err(name),
+        };
+        let exists = is_local(reference) && references.has_certificate(kind, name);
+        exists.then_some((kind, name)).ok_or(name)
+    };
+    // All are looked up, so that a caller that has to fetch them learns of all at once.
+    let all = list(&listener["TLS"], "Certificates").iter();
+    all.map(find).collect::<Vec<_>>().into_iter().collect()
+}
+
+/// Adds a route to the listener with this name, or to all that fit if the name is empty.
+fn attach<'a>(
+    listeners: &mut [Listener<'a>],
+    route: &'a Value,
+    section: &str,
+) -> Result<(), String> {
+    let protocol = match text(route, "Kind") {
+        TCP_ROUTE => "tcp",
+        _ => "http",
+    };
+    let mut result = Err(match section {
+        "" => format!("gateway has no {protocol} listener"),
+        name => format!("gateway has no {protocol} listener with the name {name:?}"),
+    });
+    for listener in listeners {
+        let name = text(listener.settings, "Name");
+        if text(listener.settings, "Protocol") == protocol && ["", name].contains(&section) {
+            let added = listener.add(route);
+            result = result.or(added.map_err(|why| format!("listener {name:?} {why}")));
+        }
+    }
+    result
+}
+
+impl<'a> Listener<'a> {
+    fn add(&mut self, route: &'a Value) -> Result<(), String> {
+        if let Some(owner) = self.port_owner {
+            return Err(format!("has the same port as {owner:?}"));
+        }
+        if let Err(name) = self.certificates {
+            return Err(format!("lacks the certificate {name:?}"));
+        }
+        let is_tcp = text(route, "Kind") == TCP_ROUTE;
+        match self.routes.last().map(|last| text(last.entry, "Name")) {
+            Some(last) if last == text(route, "Name") => return Ok(()),
+            Some(last) if is_tcp => {
+                self.has_route_conflict = true;
+                return Err(format!("already has the route {last:?}"));
+            }
+            _ => {}
+        }
+        let hostnames = hostnames::intersection(text(self.settings, "Hostname"), route);
+        if hostnames.is_empty() && !is_tcp {
+            return Err("accepts none of the route's Hostnames".to_owned());
+        }
+        self.routes.push(BoundRoute {
+            entry: route,
+            hostnames,
+        });
+        Ok(())
+    }
+}

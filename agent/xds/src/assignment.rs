@@ -1,0 +1,204 @@
+//! The endpoints of a cluster (`ClusterLoadAssignment`).
+//!
+//! They change far more often than anything else, and can be many. So they are encoded directly, not from JSON, and once
+//! for all proxies.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use prost::Message;
+
+use crate::encode::{Kind, Resource};
+use crate::facts::{Fact, Facts, Need};
+use crate::instances::{Instance, Instances, Network, Selection};
+use agent_state::CheckStatus;
+
+/// Envoy moves traffic to a failover target as soon as fewer than 100 / this many percent of the endpoints are healthy.
+/// With this value, that is when none is.
+const OVERPROVISIONING_PERCENT: u32 = 1_000_000;
+
+/// Values of Envoy's `HealthStatus`.
+const HEALTHY: u32 = 1;
+const UNHEALTHY: u32 = 2;
+
+/// Where the endpoints of a cluster come from.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Assignment {
+    /// [`Need::Instances`]; `None` if it is not known which.
+    pub(crate) instances: Option<Vec<Need>>,
+    pub(crate) network: Network,
+    /// The worst status with which an instance of the service gets traffic.
+    pub(crate) worst: CheckStatus,
+    /// If `instances` are mesh gateways: the service behind them. Without a healthy instance, they count as unhealthy.
+    pub(crate) behind: Option<Box<Need>>,
+}
+
+/// The resources that were made from one version of [`Instances`].
+#[derive(Debug, Default)]
+pub(crate) struct Cache(Mutex<Vec<(Network, CheckStatus, Arc<Resource>)>>);
+
+impl PartialEq for Cache {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Assignment {
+    /// The instances of a selection, unless they are critical.
+    pub(crate) fn of(selection: Selection, network: Network) -> Self {
+        Self {
+            instances: Some(vec![Need::Instances(selection)]),
+            network,
+            worst: CheckStatus::Warning,
+            behind: None,
+        }
+    }
+
+    /// The facts that the endpoints depend on.
+    pub fn needs(&self) -> impl Iterator<Item = &Need> {
+        let instances = self.instances.iter().flatten();
+        instances.chain(self.behind.as_deref())
+    }
+
+    /// Whether its instances could be read.
+    pub(crate) fn is_known(&self, facts: &dyn Facts) -> bool {
+        let is_known = |need: &Need| instances(facts, need).is_some();
+        self.instances
+            .as_ref()
+            .is_some_and(|needs| needs.iter().all(is_known))
+    }
+
+    /// The worst status with which an endpoint gets traffic; `None` if none does.
+    fn worst_endpoint(&self, facts: &dyn Facts) -> Option<CheckStatus> {
+        let Some(behind) = &self.behind else {
+            return Some(self.worst);
+        };
+        // The gateways may reach a datacenter whose servers this one does not.
+        let is_up = instances(facts, behind)
+            .is_none_or(|found| found.all.iter().any(|one| one.is_healthy(self.worst)));
+        is_up.then_some(CheckStatus::Warning)
+    }
+
+    /// The endpoints of the cluster with this name.
+    pub fn resource(&self, cluster: &str, facts: &dyn Facts) -> Arc<Resource> {
+        let found = self.instances.as_ref().and_then(|needs| {
+            let found = needs.iter().map(|need| instances(facts, need));
+            found.collect::<Option<Vec<_>>>()
+        });
+        let worst = self.worst_endpoint(facts);
+        match (found.as_deref(), worst) {
+            (None, _) => Arc::new(Resource {
+                is_placeholder: true,
+                ..self.encode(cluster, &[], None)
+            }),
+            (Some([one]), Some(worst)) => self.shared(cluster, one, worst),
+            (Some(several), _) => Arc::new(self.encode(cluster, several, worst)),
+        }
+    }
+
+    fn shared(&self, cluster: &str, found: &Instances, worst: CheckStatus) -> Arc<Resource> {
+        // A panic leaves no change half done.
+        let mut cache = (found.encoded.0.lock()).unwrap_or_else(PoisonError::into_inner);
+        let known = cache.iter().find(|(network, status, resource)| {
+            (*network, *status, &*resource.name) == (self.network, worst, cluster)
+        });
+        if let Some((_, _, resource)) = known {
+            return resource.clone();
+        }
+        let resource = Arc::new(self.encode(cluster, &[found], Some(worst)));
+        cache.push((self.network, worst, resource.clone()));
+        resource
+    }
+
+    fn encode(&self, cluster: &str, found: &[&Instances], worst: Option<CheckStatus>) -> Resource {
+        let instances = found.iter().flat_map(|found| &found.all);
+        let instances = instances.filter(|one| one.has_ip(self.network));
+        let lb_endpoints = instances.map(|one| endpoint(one, self.network, worst));
+        let message = ClusterLoadAssignment {
+            cluster_name: cluster.to_owned(),
+            endpoints: Locality {
+                lb_endpoints: lb_endpoints.collect(),
+            },
+            policy: Policy {
+                overprovisioning_factor: OVERPROVISIONING_PERCENT,
+            },
+        };
+        Resource::from_bytes(Kind::Endpoints, cluster, message.encode_to_vec())
+    }
+}
+
+fn instances<'a>(facts: &'a dyn Facts, need: &Need) -> Option<&'a Instances> {
+    match facts.get(need)? {
+        Fact::Instances(instances) => Some(instances),
+        _ => None,
+    }
+}
+
+fn endpoint(instance: &Instance, network: Network, worst: Option<CheckStatus>) -> LbEndpoint {
+    let (host, port) = instance.address(network);
+    let socket_address = SocketAddress {
+        address: host.to_owned(),
+        port_value: Some(port.into()),
+    };
+    LbEndpoint {
+        endpoint: Endpoint {
+            address: Address { socket_address },
+        },
+        health_status: match worst.is_some_and(|worst| instance.is_healthy(worst)) {
+            true => HEALTHY,
+            false => UNHEALTHY,
+        },
+        load_balancing_weight: instance.weight(),
+    }
+}
+
+#[derive(Message)]
+struct ClusterLoadAssignment {
+    #[prost(string, tag = "1")]
+    cluster_name: String,
+    #[prost(message, required, tag = "2")]
+    endpoints: Locality,
+    #[prost(message, required, tag = "4")]
+    policy: Policy,
+}
+
+#[derive(Message)]
+struct Policy {
+    #[prost(message, required, tag = "3")]
+    overprovisioning_factor: u32,
+}
+
+#[derive(Message)]
+struct Locality {
+    #[prost(message, repeated, tag = "2")]
+    lb_endpoints: Vec<LbEndpoint>,
+}
+
+#[derive(Message)]
+struct LbEndpoint {
+    #[prost(message, required, tag = "1")]
+    endpoint: Endpoint,
+    #[prost(uint32, tag = "2")]
+    health_status: u32,
+    #[prost(message, required, tag = "4")]
+    load_balancing_weight: u32,
+}
+
+#[derive(Message)]
+struct Endpoint {
+    #[prost(message, required, tag = "1")]
+    address: Address,
+}
+
+#[derive(Message)]
+struct Address {
+    #[prost(message, required, tag = "1")]
+    socket_address: SocketAddress,
+}
+
+#[derive(Message)]
+struct SocketAddress {
+    #[prost(string, tag = "2")]
+    address: String,
+    #[prost(uint32, optional, tag = "3")]
+    port_value: Option<u32>,
+}

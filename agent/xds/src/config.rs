@@ -1,0 +1,218 @@
+//! The configuration of one proxy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::assignment::Assignment;
+use crate::encode::{Draft, Encoder, Kind, Resource};
+use crate::facts::{Fact, Facts, Need, View};
+use crate::fields::Fields as _;
+use crate::proxies;
+use agent_state::entries::{central_config, chain};
+use agent_state::{Service, topology};
+
+/// What the configuration of a proxy takes from the agent that serves it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Agent {
+    /// Its datacenter.
+    pub datacenter: String,
+    /// Its DNS domains, without the final dot.
+    pub domains: Vec<String>,
+    /// The address from which it runs health checks.
+    pub address: IpAddr,
+    /// Whether a connection is allowed if no intention applies.
+    pub allows_by_default: bool,
+    /// Whether `proxy-defaults` and `service-defaults` are merged into the registration.
+    pub uses_central_config: bool,
+    /// The agent's checks that go through this proxy, in the form of `Expose.Paths`.
+    pub exposed_checks: Vec<Value>,
+}
+
+/// The result of [`Config::build`].
+pub struct Built {
+    /// The facts that were asked for. When one of them changes, the configuration must be built again.
+    pub needs: BTreeSet<Need>,
+    /// `None` while a fact is missing.
+    pub config: Option<Config>,
+    /// Settings that are not applied, and facts that cannot be had. Each is a sentence for the log.
+    pub warnings: BTreeSet<String>,
+}
+
+/// All resources of a proxy.
+#[derive(Default)]
+pub struct Config {
+    /// Secrets, clusters, listeners and routes.
+    pub resources: Vec<Arc<Resource>>,
+    /// The endpoints, by the name of their cluster. They change without a new configuration.
+    pub assignments: Vec<(Arc<str>, Assignment)>,
+    /// Whether `Expose.Checks` is set, in the registration or centrally.
+    pub exposes_checks: bool,
+}
+
+/// Collects the resources of a proxy. The modules in `parts` and `proxies` add methods.
+pub(crate) struct Builder<'a> {
+    pub(crate) view: &'a View<'a>,
+    pub(crate) agent: &'a Agent,
+    /// The registration of the proxy.
+    pub(crate) service: &'a Service,
+    /// Its `Proxy`, merged with central configuration.
+    pub(crate) proxy: &'a Value,
+    /// The `mesh` entry.
+    pub(crate) mesh: &'a Value,
+    pub(crate) trust_domain: &'a str,
+    /// The trusted roots, in PEM.
+    pub(crate) roots: &'a str,
+    pub(crate) drafts: BTreeMap<(Kind, String), Draft>,
+    pub(crate) assignments: BTreeMap<String, Assignment>,
+}
+
+/// The service that a proxy acts as, and that its token must be able to write; `None` if the service is no proxy.
+pub fn identity(service: &Service) -> Option<&str> {
+    match service.kind.as_str() {
+        "connect-proxy" => Some(&service.mesh.as_ref()?.destination),
+        "ingress-gateway" | "terminating-gateway" | "mesh-gateway" | "api-gateway" => {
+            Some(&service.service)
+        }
+        _ => None,
+    }
+}
+
+impl Config {
+    /// Builds the configuration of a proxy or gateway.
+    pub fn build(service: &Service, agent: &Agent, facts: &dyn Facts, encoder: &Encoder) -> Built {
+        let view = View::new(facts);
+        let config = Self::from_view(service, agent, &view, encoder);
+        Built {
+            needs: view.needs.into_inner(),
+            config,
+            warnings: view.warnings.into_inner(),
+        }
+    }
+
+    fn from_view(
+        service: &Service,
+        agent: &Agent,
+        view: &View<'_>,
+        encoder: &Encoder,
+    ) -> Option<Self> {
+        let proxy = merged(service, &topology::proxy(service), agent, view);
+        let mesh = view.entry("mesh", "mesh");
+        let Fact::Roots {
+            trust_domain,
+            certificates,
+        } = view.get(Need::Roots).filter(|_| view.is_complete())?
+        else {
+            return None;
+        };
+        let mut builder = Builder {
+            view,
+            agent,
+            service,
+            proxy: &proxy,
+            mesh,
+            trust_domain,
+            roots: certificates,
+            drafts: BTreeMap::new(),
+            assignments: BTreeMap::new(),
+        };
+        builder.check_tls(mesh.field("TLS").field("Incoming"));
+        builder.check_tls(mesh.field("TLS").field("Outgoing"));
+        proxies::build(&mut builder).filter(|()| view.is_complete())?;
+        let mut config = Self {
+            exposes_checks: proxy.field("Expose").flag("Checks"),
+            ..Self::default()
+        };
+        for ((kind, name), draft) in &builder.drafts {
+            match encoder.encode(*kind, name, draft) {
+                Ok(mut resource) => {
+                    let endpoints =
+                        (*kind == Kind::Cluster).then(|| builder.assignments.remove(name));
+                    let endpoints = endpoints.flatten().map(|one| (resource.name.clone(), one));
+                    if endpoints
+                        .as_ref()
+                        .is_some_and(|(_, one)| !one.is_known(view.facts))
+                    {
+                        // The proxy may have this cluster with host names, and another version would lose its endpoints.
+                        resource = Arc::new(Resource {
+                            is_placeholder: true,
+                            ..Resource::clone(&resource)
+                        });
+                    }
+                    config.assignments.extend(endpoints);
+                    config.resources.push(resource);
+                }
+                Err(error) => view.warn(format!("{kind:?} {name:?} is left out: {error}")),
+            }
+        }
+        Some(config)
+    }
+}
+
+/// The `Proxy` of a registration, merged with central configuration if the agent does that.
+pub(crate) fn merged(service: &Service, proxy: &Value, agent: &Agent, view: &View<'_>) -> Value {
+    match identity(service) {
+        Some(name) if agent.uses_central_config => central_config::merged(name, proxy, view),
+        _ => proxy.clone(),
+    }
+}
+
+impl<'a> Builder<'a> {
+    /// `Proxy.Config`.
+    pub(crate) fn settings(&self) -> &'a Value {
+        self.proxy.object("Config")
+    }
+
+    /// The service that the proxy acts as.
+    pub(crate) fn identity(&self) -> &'a str {
+        identity(self.service).unwrap_or_default()
+    }
+
+    pub(crate) fn datacenter(&self) -> &'a str {
+        &self.agent.datacenter
+    }
+
+    /// Adds a resource, unless there is one with its name.
+    pub(crate) fn add(&mut self, kind: Kind, json: Value) {
+        let draft = Draft {
+            json,
+            has_intentions: false,
+            fallback: None,
+        };
+        self.add_draft(kind, draft);
+    }
+
+    /// Adds a resource that enforces intentions, with what to send if Envoy rejects it.
+    pub(crate) fn add_with_intentions(&mut self, kind: Kind, json: Value, fallback: Value) {
+        let draft = Draft {
+            fallback: (fallback != json).then_some(fallback),
+            json,
+            has_intentions: true,
+        };
+        self.add_draft(kind, draft);
+    }
+
+    fn add_draft(&mut self, kind: Kind, draft: Draft) {
+        let name = draft.json.text("name").to_owned();
+        self.drafts.entry((kind, name)).or_insert(draft);
+    }
+
+    /// Whether there is a cluster with this name.
+    pub(crate) fn has_cluster(&self, name: &str) -> bool {
+        self.drafts.contains_key(&(Kind::Cluster, name.to_owned()))
+    }
+
+    /// The server name of a service or of one of its subsets, which is also the name of its cluster.
+    pub(crate) fn sni(&self, service: &str, subset: &str, datacenter: &str) -> String {
+        chain::sni(service, subset, datacenter, self.trust_domain)
+    }
+
+    /// The server name and cluster of one address of a `Destination` in `service-defaults`.
+    pub(crate) fn destination_sni(&self, service: &str, address: &str) -> String {
+        let address = address.replace([':', '.'], "-");
+        let sni = self.sni(service, &address, self.datacenter());
+        format!("destination.{sni}")
+    }
+}

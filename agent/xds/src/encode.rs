@@ -1,0 +1,204 @@
+//! Encodes resources from Envoy's JSON form into protobuf, by the descriptors in `descriptors/`.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+/// What precedes the name of a message in a type URL.
+pub(crate) const TYPE_PREFIX: &str = "type.googleapis.com/";
+
+/// Decoded when the first proxy connects.
+static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    let descriptors = include_bytes!("../descriptors/envoy.binpb");
+    DescriptorPool::decode(&descriptors[..]).expect("every test of this crate decodes them")
+});
+
+/// A type of resources.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// Certificates and roots (SDS).
+    Secret,
+    /// CDS.
+    Cluster,
+    /// EDS.
+    Endpoints,
+    /// LDS.
+    Listener,
+    /// RDS.
+    Route,
+}
+
+/// An encoded resource.
+#[derive(Debug, Clone)]
+pub struct Resource {
+    /// Its type.
+    pub kind: Kind,
+    /// Its name.
+    pub name: Arc<str>,
+    /// A hash of its content, the same on every agent.
+    pub(crate) version: u128,
+    pub(crate) bytes: Bytes,
+    /// Whether it stands for content that is not known, and must not replace what a proxy has.
+    pub(crate) is_placeholder: bool,
+    /// Whether it has the rules of intentions, whose changes wait for nothing else.
+    pub(crate) has_intentions: bool,
+    /// What is sent instead if Envoy rejects this resource.
+    pub(crate) fallback: Option<Arc<Resource>>,
+}
+
+/// A resource in Envoy's JSON form. The other fields are those of [`Resource`].
+#[derive(Debug)]
+pub(crate) struct Draft {
+    pub(crate) json: Value,
+    pub(crate) has_intentions: bool,
+    pub(crate) fallback: Option<Value>,
+}
+
+/// A resource that does not fit Envoy's schema.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The JSON has an unknown field, or a value of the wrong type.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// The bytes are not a resource of that type.
+    #[error(transparent)]
+    Protobuf(#[from] prost::DecodeError),
+}
+
+/// Encodes resources. Proxies that have an equal resource share it, so it is encoded and stored once.
+#[derive(Default)]
+pub struct Encoder(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    by_version: BTreeMap<u128, Weak<Resource>>,
+    /// The size at which unused entries are removed next.
+    cleanup_at: usize,
+}
+
+impl Kind {
+    /// All types, in the order in which they are sent.
+    pub const ALL: [Self; 5] = [
+        Self::Secret,
+        Self::Cluster,
+        Self::Endpoints,
+        Self::Listener,
+        Self::Route,
+    ];
+
+    /// Its name on the stream.
+    pub fn type_url(self) -> &'static str {
+        match self {
+            Self::Secret => "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret",
+            Self::Cluster => "type.googleapis.com/envoy.config.cluster.v3.Cluster",
+            Self::Endpoints => "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment",
+            Self::Listener => "type.googleapis.com/envoy.config.listener.v3.Listener",
+            Self::Route => "type.googleapis.com/envoy.config.route.v3.RouteConfiguration",
+        }
+    }
+
+    /// The type with this name on the stream.
+    pub fn of(type_url: &str) -> Option<Self> {
+        let mut all = Self::ALL.into_iter();
+        all.find(|kind| kind.type_url() == type_url)
+    }
+
+    /// Decodes a resource of this type into Envoy's JSON form.
+    ///
+    /// # Errors
+    /// If it is not one.
+    pub fn decode(self, bytes: &[u8]) -> Result<Value, Error> {
+        to_json(&DynamicMessage::decode(self.descriptor(), bytes)?)
+    }
+
+    fn descriptor(self) -> MessageDescriptor {
+        descriptor(self.type_url()).expect("the descriptors have every type of resources")
+    }
+}
+
+/// The message with this type URL, if the descriptors have it.
+pub(crate) fn descriptor(type_url: &str) -> Option<MessageDescriptor> {
+    DESCRIPTORS.get_message_by_name(type_url.strip_prefix(TYPE_PREFIX)?)
+}
+
+/// A message as JSON, with the field names of Envoy's documentation.
+pub(crate) fn to_json(message: &DynamicMessage) -> Result<Value, Error> {
+    let options = SerializeOptions::new().use_proto_field_name(true);
+    let mut json = message.serialize_with_options(serde_json::value::Serializer, &options)?;
+    // Maps have a random order, which would change the version.
+    json.sort_all_objects();
+    Ok(json)
+}
+
+impl Resource {
+    /// Whether it has intentions or certificates, which must reach a proxy even if other resources cannot be built.
+    pub fn is_urgent(&self) -> bool {
+        self.has_intentions || self.kind == Kind::Secret
+    }
+
+    pub(crate) fn from_bytes(kind: Kind, name: &str, bytes: Vec<u8>) -> Self {
+        Self {
+            kind,
+            name: name.into(),
+            version: hash(&bytes),
+            bytes: bytes.into(),
+            is_placeholder: false,
+            has_intentions: false,
+            fallback: None,
+        }
+    }
+}
+
+impl Encoder {
+    pub(crate) fn encode(
+        &self,
+        kind: Kind,
+        name: &str,
+        draft: &Draft,
+    ) -> Result<Arc<Resource>, Error> {
+        let content = (kind as u8, &draft.json, &draft.fallback);
+        let version = hash(&serde_json::to_vec(&content)?);
+        let known = self.known().by_version.get(&version).map(Weak::upgrade);
+        if let Some(Some(resource)) = known {
+            return Ok(resource);
+        }
+        let encode = |json: &Value, version: u128| {
+            let message = DynamicMessage::deserialize(kind.descriptor(), json)?;
+            Ok::<_, Error>(Resource {
+                version,
+                has_intentions: draft.has_intentions,
+                ..Resource::from_bytes(kind, name, message.encode_to_vec())
+            })
+        };
+        let fallback = draft.fallback.as_ref().map(|json| encode(json, !version));
+        let fallback = fallback.transpose()?.map(Arc::new);
+        let resource = Arc::new(Resource {
+            fallback,
+            ..encode(&draft.json, version)?
+        });
+        let mut known = self.known();
+        if known.by_version.len() >= known.cleanup_at {
+            known.by_version.retain(|_, one| one.strong_count() > 0);
+            known.cleanup_at = known.by_version.len() * 2 + 1;
+        }
+        known.by_version.insert(version, Arc::downgrade(&resource));
+        Ok(resource)
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        // A panic leaves no change half done.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Nobody can make two resources with the same hash, which would give one proxy the resource of another.
+fn hash(content: &[u8]) -> u128 {
+    let digest = Sha256::digest(content);
+    let first = digest.iter().take(16);
+    first.fold(0, |hash, byte| hash << 8 | u128::from(*byte))
+}

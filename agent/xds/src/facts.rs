@@ -1,0 +1,206 @@
+//! What the configuration of a proxy depends on.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::chain::Chain;
+use crate::instances::{Instances, Selection};
+use agent_state::ServiceGroup;
+use agent_state::entries::chain::{ChainRequest, EntryLookup};
+use agent_state::entries::gateways::GatewayService;
+
+/// A question about the state. Its answer is a [`Fact`].
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// [`Fact::Roots`].
+    Roots,
+    /// [`Fact::Leaf`].
+    Leaf {
+        /// Whose identity it certifies.
+        service: String,
+        /// DNS names that it is valid for, too.
+        hosts: Vec<String>,
+    },
+    /// [`Fact::Entries`] with at most one entry.
+    Entry {
+        /// Its kind.
+        kind: &'static str,
+        /// Its name.
+        name: String,
+    },
+    /// [`Fact::Entries`] of this kind.
+    Entries(&'static str),
+    /// [`Fact::Entries`] with the intentions that have this destination.
+    IntentionsTo(String),
+    /// [`Fact::Entries`] with the intentions that have this source.
+    IntentionsFrom(String),
+    /// [`Fact::Chain`].
+    Chain(ChainRequest),
+    /// [`Fact::Instances`].
+    Instances(Selection),
+    /// [`Fact::GatewayServices`] of the gateway with this name.
+    GatewayServices(String),
+    /// [`Fact::Names`] of services.
+    Services {
+        /// Which of them.
+        group: ServiceGroup,
+        /// Their datacenter.
+        datacenter: String,
+    },
+    /// [`Fact::Names`] of all datacenters.
+    Datacenters,
+}
+
+/// The answer to a [`Need`]. It has no indexes, so that equal facts mean equal resources.
+#[derive(Debug, PartialEq)]
+pub enum Fact {
+    /// The CA of the mesh.
+    Roots {
+        /// `CLUSTER_ID.consul`.
+        trust_domain: String,
+        /// All trusted roots, in PEM.
+        certificates: String,
+    },
+    /// The certificate of a service.
+    Leaf {
+        /// In PEM, with its intermediate certificates.
+        certificate: String,
+        /// In PEM.
+        private_key: String,
+    },
+    /// Config entries.
+    Entries(Vec<Value>),
+    /// A discovery chain.
+    Chain(Chain),
+    /// Instances with their health.
+    Instances(Instances),
+    /// The services that a gateway exposes.
+    GatewayServices(Vec<GatewayService>),
+    /// Names of services or datacenters.
+    Names(Vec<String>),
+    /// Why there is no answer: the token lacks a permission, or a datacenter cannot be reached.
+    Unavailable(String),
+}
+
+impl Fact {
+    /// Whether replacing this fact changes more than the endpoints of clusters.
+    pub fn changes_config(&self, new: &Self) -> bool {
+        match (self, new) {
+            (Self::Instances(old), Self::Instances(new)) => old.shape != new.shape,
+            _ => true,
+        }
+    }
+}
+
+/// The facts that are known.
+pub trait Facts {
+    /// The answer to a need; `None` while it is being read.
+    fn get(&self, need: &Need) -> Option<&Fact>;
+}
+
+/// Reads facts, and records which were asked for.
+///
+/// A fact that is not known yet reads as empty, so that one pass finds as many needs as possible. The resources of such a
+/// pass are discarded.
+pub(crate) struct View<'a> {
+    pub(crate) facts: &'a dyn Facts,
+    pub(crate) needs: RefCell<BTreeSet<Need>>,
+    pub(crate) warnings: RefCell<BTreeSet<String>>,
+    is_complete: Cell<bool>,
+}
+
+impl<'a> View<'a> {
+    pub(crate) fn new(facts: &'a dyn Facts) -> Self {
+        Self {
+            facts,
+            needs: RefCell::default(),
+            warnings: RefCell::default(),
+            is_complete: Cell::new(true),
+        }
+    }
+
+    /// Whether all facts that were asked for are known.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete.get()
+    }
+
+    /// Reports a setting that is not applied, or a fact that cannot be had.
+    pub(crate) fn warn(&self, warning: impl Into<String>) {
+        self.warnings.borrow_mut().insert(warning.into());
+    }
+
+    /// A fact, unless it is unknown or unavailable.
+    pub(crate) fn get(&self, need: Need) -> Option<&'a Fact> {
+        let fact = self.facts.get(&need);
+        self.needs.borrow_mut().insert(need);
+        match fact {
+            None => self.is_complete.set(false),
+            Some(Fact::Unavailable(why)) => self.warn(why),
+            Some(fact) => return Some(fact),
+        }
+        None
+    }
+
+    /// Config entries; `None` if they cannot be read.
+    pub(crate) fn entries(&self, need: Need) -> Option<&'a [Value]> {
+        match self.get(need)? {
+            Fact::Entries(entries) => Some(entries),
+            _ => None,
+        }
+    }
+
+    /// A config entry; null if there is none.
+    pub(crate) fn entry(&self, kind: &'static str, name: &str) -> &'a Value {
+        let name = name.to_lowercase();
+        let found = self.entries(Need::Entry { kind, name });
+        found.and_then(<[Value]>::first).unwrap_or(&Value::Null)
+    }
+
+    pub(crate) fn chain(&self, request: ChainRequest) -> Option<&'a Chain> {
+        match self.get(Need::Chain(request))? {
+            Fact::Chain(chain) => Some(chain),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn instances(&self, selection: &Selection) -> Option<&'a Instances> {
+        match self.get(Need::Instances(selection.clone()))? {
+            Fact::Instances(instances) => Some(instances),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn gateway_services(&self, gateway: &str) -> &'a [GatewayService] {
+        match self.get(Need::GatewayServices(gateway.to_owned())) {
+            Some(Fact::GatewayServices(services)) => services,
+            _ => &[],
+        }
+    }
+
+    pub(crate) fn names(&self, need: Need) -> Option<&'a [String]> {
+        match self.get(need)? {
+            Fact::Names(names) => Some(names),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn services(&self, group: ServiceGroup, datacenter: &str) -> Option<&'a [String]> {
+        let datacenter = datacenter.to_owned();
+        self.names(Need::Services { group, datacenter })
+    }
+}
+
+/// For the merge with central configuration, which reads these two kinds.
+impl EntryLookup for View<'_> {
+    fn find(&self, kind: &str, name: &str) -> Option<Value> {
+        let kinds = ["proxy-defaults", "service-defaults"];
+        let kind = kinds.into_iter().find(|known| *known == kind)?;
+        Some(self.entry(kind, name).clone()).filter(Value::is_object)
+    }
+
+    fn of_kind(&self, _: &str) -> Vec<Value> {
+        Vec::new()
+    }
+}

@@ -1,0 +1,187 @@
+//! Instances of a service, reduced to what Envoy needs.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use crate::fields::Fields as _;
+use agent_state::{CheckStatus, ServiceHealth, topology};
+
+/// The tagged address under which consul-k8s registers the ClusterIP of a Service.
+const CLUSTER_IP: &str = "virtual";
+
+/// Which instances are meant.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Selection {
+    /// What `name` names.
+    pub source: Source,
+    /// A service or a prepared query.
+    pub name: String,
+    /// Where they are looked up.
+    pub datacenter: String,
+    /// The filter expression of a subset; may be empty.
+    pub filter: String,
+    /// Whether transparent proxies may dial each of them by its own address.
+    pub is_dialed_directly: bool,
+}
+
+/// How instances are found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Source {
+    /// The sidecars, native instances and terminating gateways of a service.
+    Mesh,
+    /// The instances of a service itself.
+    Service,
+    /// The instances of a service that are mesh gateways.
+    MeshGateway,
+    /// The mesh endpoints that a prepared query returns.
+    PreparedQuery,
+}
+
+impl Selection {
+    /// All instances with this name.
+    pub(crate) fn new(source: Source, name: &str, datacenter: &str) -> Self {
+        Self {
+            source,
+            name: name.to_owned(),
+            datacenter: datacenter.to_owned(),
+            filter: String::new(),
+            is_dialed_directly: false,
+        }
+    }
+}
+
+/// The instances of a [`Selection`].
+#[derive(Debug, PartialEq)]
+pub struct Instances {
+    pub(crate) all: Vec<Instance>,
+    pub(crate) shape: Shape,
+    pub(crate) encoded: crate::assignment::Cache,
+}
+
+/// What listeners and clusters may depend on. It stays the same when an instance fails or is added, as a rule.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Shape {
+    /// Whose identity the instances have. Only for a prepared query does it differ from the selection.
+    pub(crate) service: String,
+    pub(crate) datacenter: String,
+    /// All instances if one has a host name, which Envoy resolves only as part of a cluster.
+    pub(crate) with_host_names: Vec<Instance>,
+    /// ClusterIPs on Kubernetes.
+    pub(crate) virtual_ips: BTreeSet<IpAddr>,
+    /// Addresses of the instances that may be dialed directly.
+    pub(crate) direct_ips: BTreeSet<IpAddr>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Instance {
+    lan: (String, u16),
+    wan: Option<(String, u16)>,
+    status: CheckStatus,
+    /// For its status.
+    weight: u32,
+}
+
+/// Which address of an instance is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Network {
+    Lan,
+    Wan,
+}
+
+impl Instances {
+    /// The instances of `service` that were found for a selection in `datacenter`, after its filter.
+    pub fn new(
+        selection: &Selection,
+        service: &str,
+        datacenter: &str,
+        rows: &[ServiceHealth],
+    ) -> Self {
+        let is_wanted = |row: &&ServiceHealth| {
+            selection.source != Source::MeshGateway || row.service.kind == "mesh-gateway"
+        };
+        let mut shape = Shape {
+            service: service.to_owned(),
+            datacenter: datacenter.to_owned(),
+            ..Shape::default()
+        };
+        let mut all = Vec::new();
+        for row in rows.iter().filter(is_wanted) {
+            let instance = Instance::of(row);
+            if row.service.kind != "terminating-gateway" {
+                let cluster_ip = row.service.tagged_addresses.get(CLUSTER_IP);
+                let cluster_ip = cluster_ip.and_then(|ip| ip.address.parse::<IpAddr>().ok());
+                shape.virtual_ips.extend(cluster_ip);
+                if selection.is_dialed_directly || is_dialed_directly(row) {
+                    shape.direct_ips.extend(instance.lan.0.parse::<IpAddr>());
+                }
+            }
+            all.push(instance);
+        }
+        let has_name = |one: &Instance| !one.has_ip(Network::Lan) || !one.has_ip(Network::Wan);
+        if all.iter().any(has_name) {
+            shape.with_host_names.clone_from(&all);
+        }
+        Self {
+            all,
+            shape,
+            encoded: crate::assignment::Cache::default(),
+        }
+    }
+}
+
+fn is_dialed_directly(row: &ServiceHealth) -> bool {
+    // Most registrations need not be parsed.
+    let mesh = row.service.mesh.as_ref();
+    mesh.is_some_and(|mesh| mesh.proxy.contains("\"DialedDirectly\":true"))
+        && (topology::proxy(&row.service).field("TransparentProxy")).flag("DialedDirectly")
+}
+
+impl Instance {
+    fn of(row: &ServiceHealth) -> Self {
+        let ServiceHealth {
+            node,
+            service,
+            checks,
+        } = row;
+        let own = Some(&service.address).filter(|address| !address.is_empty());
+        let tagged = service.tagged_addresses.get("wan");
+        let wan = match tagged.filter(|wan| !wan.address.is_empty()) {
+            Some(wan) if wan.port == 0 => Some((wan.address.clone(), service.port)),
+            Some(wan) => Some((wan.address.clone(), wan.port)),
+            None => (node.tagged_addresses.get("wan"))
+                .filter(|wan| own.is_none() && !wan.is_empty())
+                .map(|wan| (wan.clone(), service.port)),
+        };
+        let status = checks.iter().map(|check| check.status).max();
+        let status = status.unwrap_or(CheckStatus::Passing);
+        Self {
+            lan: (own.unwrap_or(&node.address).clone(), service.port),
+            wan,
+            status,
+            weight: match status {
+                CheckStatus::Warning => service.weights.warning,
+                CheckStatus::Passing | CheckStatus::Critical => service.weights.passing,
+            },
+        }
+    }
+
+    pub(crate) fn address(&self, network: Network) -> (&str, u16) {
+        let wan = self.wan.as_ref().filter(|_| network == Network::Wan);
+        let (host, port) = wan.unwrap_or(&self.lan);
+        (host, *port)
+    }
+
+    pub(crate) fn has_ip(&self, network: Network) -> bool {
+        self.address(network).0.parse::<IpAddr>().is_ok()
+    }
+
+    /// Whether it gets traffic while its status is at most `worst`.
+    pub(crate) fn is_healthy(&self, worst: CheckStatus) -> bool {
+        self.status <= worst && self.weight > 0
+    }
+
+    /// Its weight within Consul's bounds.
+    pub(crate) fn weight(&self) -> u32 {
+        self.weight.clamp(1, 128)
+    }
+}

@@ -1,0 +1,37 @@
+//! Envoy's resources as a function of the state, and the state machine of the stream that delivers them. Pure.
+//!
+//! [`Config::build`] turns the registration of a proxy and [`Facts`] into resources in Envoy's JSON form, and tells which
+//! facts it needs. An [`Encoder`] turns them into protobuf. A [`Stream`] decides what to send, and when.
+
+// What goes in.
+mod chain;
+mod facts;
+mod fields;
+mod instances;
+
+// From there to resources: one module for each kind of proxy, and the parts that they share.
+mod config;
+mod parts;
+mod proxies;
+mod warnings;
+
+// From resources to Envoy.
+mod assignment;
+pub mod discovery;
+mod encode;
+mod stream;
+
+#[cfg(test)]
+mod tests;
+
+pub use assignment::Assignment;
+pub use chain::Chain;
+pub use config::{Agent, Built, Config, identity};
+pub use encode::{Encoder, Error, Kind, Resource};
+pub use facts::{Fact, Facts, Need};
+pub use instances::{Instances, Selection, Source};
+pub use stream::{Rejection, Stream, TooManyNames};
+pub use warnings::entry_warnings;
+
+/// The versions of Envoy that are supported, newest first. Nomad takes the first as the tag of its image.
+pub const ENVOY_VERSIONS: [&str; 5] = ["1.40.2", "1.39.3", "1.38.3", "1.37.0", "1.36.2"];

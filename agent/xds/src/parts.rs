@@ -1,0 +1,78 @@
+//! Parts of Envoy's configuration that several kinds of proxies use, in Envoy's JSON form. A null is a field that is not set.
+
+pub(crate) mod cluster;
+pub(crate) mod custom;
+pub(crate) mod inbound;
+pub(crate) mod listener;
+pub(crate) mod rbac;
+pub(crate) mod route;
+pub(crate) mod tls;
+pub(crate) mod upstream;
+
+use std::net::IpAddr;
+
+use serde_json::{Value, json};
+
+use crate::config::Builder;
+use crate::encode::TYPE_PREFIX;
+use crate::fields::{Fields as _, extend, seconds};
+
+/// The protocol of a service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Tcp,
+    Http,
+    Http2,
+    Grpc,
+}
+
+impl Protocol {
+    /// Unknown protocols are carried as TCP.
+    pub(crate) fn parse(name: &str) -> Self {
+        match name.to_lowercase().as_str() {
+            "http" => Self::Http,
+            "http2" => Self::Http2,
+            "grpc" => Self::Grpc,
+            _ => Self::Tcp,
+        }
+    }
+
+    pub(crate) fn is_http(self) -> bool {
+        self != Self::Tcp
+    }
+
+    pub(crate) fn is_http2(self) -> bool {
+        matches!(self, Self::Http2 | Self::Grpc)
+    }
+}
+
+/// A `google.protobuf.Any` with a message of the package `envoy.extensions`.
+pub(crate) fn typed(message: &str, fields: Value) -> Value {
+    let mut any = json!({"@type": format!("{TYPE_PREFIX}envoy.extensions.{message}")});
+    extend(&mut any, fields);
+    any
+}
+
+/// A filter, transport socket or other extension of Envoy.
+pub(crate) fn extension(name: &str, message: &str, fields: Value) -> Value {
+    let mut extension = json!({"name": name});
+    extension["typed_config"] = typed(message, fields);
+    extension
+}
+
+pub(crate) fn socket_address(host: &str, port: u32) -> Value {
+    json!({"socket_address": {"address": host, "port_value": port}})
+}
+
+/// The range with one address.
+pub(crate) fn single_address(ip: IpAddr) -> Value {
+    json!({"address_prefix": ip, "prefix_len": if ip.is_ipv4() { 32 } else { 128 }})
+}
+
+impl Builder<'_> {
+    /// Tells Envoy to get a resource from this stream.
+    fn source(&self) -> Value {
+        let timeout = self.settings().millis("xds_fetch_timeout_ms").map(seconds);
+        json!({"ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": timeout})
+    }
+}

@@ -1,0 +1,221 @@
+//! Clusters: how their endpoints are found, and their limits and load balancers.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::{Protocol, extension, socket_address, typed};
+use crate::assignment::Assignment;
+use crate::config::Builder;
+use crate::encode::Kind;
+use crate::facts::Need;
+use crate::fields::{Fields as _, extend, seconds};
+use crate::instances::{Network, Selection, Source};
+use agent_state::{CheckStatus, ServiceGroup};
+
+/// Consul's default.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A cluster that has no endpoints yet.
+pub(crate) fn new(name: &str, connect_timeout: Option<Duration>, protocol: Protocol) -> Value {
+    let timeout = connect_timeout.filter(|timeout| !timeout.is_zero());
+    let mut cluster =
+        json!({"name": name, "connect_timeout": seconds(timeout.unwrap_or(CONNECT_TIMEOUT))});
+    if protocol.is_http2() {
+        let message = "upstreams.http.v3.HttpProtocolOptions";
+        let options = json!({"explicit_http_config": {"http2_protocol_options": {}}});
+        cluster["typed_extension_protocol_options"] =
+            json!({format!("envoy.extensions.{message}"): typed(message, options)});
+    }
+    cluster
+}
+
+/// Gives a cluster one fixed endpoint.
+pub(crate) fn set_address(cluster: &mut Value, address: Value) {
+    let host = address.field("socket_address").given("address");
+    let is_name = host.is_some_and(|host| host.parse::<IpAddr>().is_err());
+    set_endpoints(cluster, vec![json!({"endpoint": {"address": address}})]);
+    if is_name {
+        resolve_by_dns(cluster, Addresses::First);
+    }
+}
+
+/// Makes a cluster connect to the address that the client has dialed.
+pub(crate) fn set_original_destination(cluster: &mut Value) {
+    extend(
+        cluster,
+        json!({"type": "ORIGINAL_DST", "lb_policy": "CLUSTER_PROVIDED"}),
+    );
+}
+
+/// Applies the `LoadBalancer` of a resolver.
+pub(crate) fn set_balancer(cluster: &mut Value, balancer: &Value) {
+    let ring = balancer.field("RingHashConfig");
+    let more = match balancer.text("Policy") {
+        "least_request" => {
+            let choices = balancer.field("LeastRequestConfig").positive("ChoiceCount");
+            json!({"lb_policy": "LEAST_REQUEST", "least_request_lb_config": {"choice_count": choices}})
+        }
+        "ring_hash" => json!({
+            "lb_policy": "RING_HASH",
+            "ring_hash_lb_config": {
+                "minimum_ring_size": ring.positive("MinimumRingSize"),
+                "maximum_ring_size": ring.positive("MaximumRingSize"),
+            },
+        }),
+        "maglev" => json!({"lb_policy": "MAGLEV"}),
+        "random" => json!({"lb_policy": "RANDOM"}),
+        _ => return,
+    };
+    extend(cluster, more);
+}
+
+/// Applies `Limits` and `PassiveHealthCheck` of an upstream.
+pub(crate) fn set_limits(cluster: &mut Value, settings: &Value) {
+    let (limits, check) = (
+        settings.object("Limits"),
+        settings.object("PassiveHealthCheck"),
+    );
+    let mut thresholds = json!({});
+    let given = json!({
+        "max_connections": limits.number("MaxConnections"),
+        "max_pending_requests": limits.number("MaxPendingRequests"),
+        "max_requests": limits.number("MaxConcurrentRequests"),
+    });
+    extend(&mut thresholds, given);
+    if thresholds != json!({}) {
+        cluster["circuit_breakers"] = json!({"thresholds": [thresholds]});
+    }
+    cluster["outlier_detection"] = match check {
+        Value::Null => json!({}),
+        check => json!({
+            "interval": check.duration("Interval").map(seconds),
+            "consecutive_5xx": check.positive("Consecutive5xx").or(check.positive("MaxFailures")),
+            "enforcing_consecutive_5xx": check.number("EnforcingConsecutive5xx"),
+            "consecutive_gateway_failure": check.positive("ConsecutiveGatewayFailure"),
+            "enforcing_consecutive_gateway_failure": check.number("EnforcingConsecutiveGatewayFailure"),
+            "max_ejection_percent": check.number("MaxEjectionPercent"),
+            "base_ejection_time": check.duration("BaseEjectionTime").map(seconds),
+        }),
+    };
+}
+
+/// The instances of a subset of a resolver; all instances if `subset` is null.
+pub(crate) fn of_subset(all: Selection, subset: &Value, network: Network) -> Assignment {
+    let filter = subset.text("Filter").to_owned();
+    Assignment {
+        worst: match subset.flag("OnlyPassing") {
+            true => CheckStatus::Passing,
+            false => CheckStatus::Warning,
+        },
+        ..Assignment::of(Selection { filter, ..all }, network)
+    }
+}
+
+impl Builder<'_> {
+    /// Adds a cluster whose endpoints follow the catalog, unless there is one with its name.
+    pub(crate) fn add_cluster(&mut self, mut cluster: Value, assignment: Assignment) {
+        let name = cluster.text("name").to_owned();
+        if self.has_cluster(&name) {
+            return;
+        }
+        // Without this, Envoy sends traffic to unhealthy endpoints once they are the majority.
+        cluster["common_lb_config"] = json!({"healthy_panic_threshold": {}});
+        match self.with_host_names(&assignment) {
+            Some(endpoints) => {
+                let is_strict = self.settings().text("envoy_dns_discovery_type");
+                let is_strict =
+                    is_strict.eq_ignore_ascii_case("strict_dns") || endpoints.len() != 1;
+                set_endpoints(&mut cluster, endpoints);
+                let addresses = if is_strict {
+                    Addresses::All
+                } else {
+                    Addresses::First
+                };
+                resolve_by_dns(&mut cluster, addresses);
+            }
+            None => {
+                cluster["type"] = "EDS".into();
+                cluster["eds_cluster_config"] = json!({"eds_config": self.source()});
+                self.assignments.insert(name, assignment);
+            }
+        }
+        self.add(Kind::Cluster, cluster);
+    }
+
+    /// The mesh gateways of a datacenter.
+    pub(crate) fn mesh_gateways(&self, datacenter: &str) -> Assignment {
+        let selection = |name: &String| Selection::new(Source::MeshGateway, name, datacenter);
+        let names = self.view.services(ServiceGroup::MeshGateways, datacenter);
+        Assignment {
+            instances: names
+                .map(|names| names.iter().map(selection).map(Need::Instances).collect()),
+            network: self.network(datacenter),
+            worst: CheckStatus::Warning,
+            behind: None,
+        }
+    }
+
+    /// Which addresses reach the instances in a datacenter.
+    pub(crate) fn network(&self, datacenter: &str) -> Network {
+        match datacenter == self.datacenter() {
+            true => Network::Lan,
+            false => Network::Wan,
+        }
+    }
+
+    /// The healthy endpoints, if an instance has a host name. Records the needs of the assignment in any case.
+    fn with_host_names(&self, assignment: &Assignment) -> Option<Vec<Value>> {
+        let (network, mut instances) = (assignment.network, Vec::new());
+        for need in assignment.needs() {
+            let Need::Instances(selection) = need else {
+                continue;
+            };
+            let found = self.view.instances(selection);
+            if assignment.behind.as_deref() != Some(need) {
+                instances.extend(
+                    found
+                        .into_iter()
+                        .flat_map(|found| &found.shape.with_host_names),
+                );
+            }
+        }
+        if instances.iter().all(|one| one.has_ip(network)) {
+            return None;
+        }
+        let worst = match assignment.behind {
+            Some(_) => CheckStatus::Warning,
+            None => assignment.worst,
+        };
+        let healthy = instances.into_iter().filter(|one| one.is_healthy(worst));
+        let endpoints = healthy.map(|one| {
+            let (host, port) = one.address(network);
+            let address = socket_address(host, port.into());
+            json!({"endpoint": {"address": address}, "load_balancing_weight": one.weight()})
+        });
+        Some(endpoints.collect())
+    }
+}
+
+/// Which addresses of a host name become endpoints.
+#[derive(PartialEq)]
+enum Addresses {
+    /// Connections stay open when the address changes, which suits large services on the internet.
+    First,
+    All,
+}
+
+fn set_endpoints(cluster: &mut Value, endpoints: Vec<Value>) {
+    let endpoints = json!([{"lb_endpoints": endpoints}]);
+    cluster["load_assignment"] = json!({"cluster_name": cluster["name"], "endpoints": endpoints});
+}
+
+fn resolve_by_dns(cluster: &mut Value, addresses: Addresses) {
+    let fields = json!({
+        "dns_refresh_rate": "10s",
+        "dns_lookup_family": "V4_PREFERRED",
+        "all_addresses_in_single_endpoint": addresses == Addresses::First,
+    });
+    cluster["cluster_type"] = extension("envoy.cluster.dns", "clusters.dns.v3.DnsCluster", fields);
+}

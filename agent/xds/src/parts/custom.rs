@@ -1,0 +1,62 @@
+//! Listeners, clusters and tracers that users write in Envoy's JSON form (`envoy_*_json`).
+
+use prost_reflect::DynamicMessage;
+use serde_json::{Value, json};
+
+use crate::encode::{self, Error, Kind, TYPE_PREFIX};
+use crate::facts::View;
+use crate::fields::Fields as _;
+
+const TRACING: &str = "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.Tracing";
+
+/// The resource in a key of `settings`, with the field names of Envoy's documentation. `None`, with a warning, if it is not
+/// valid.
+pub(crate) fn resource(view: &View<'_>, settings: &Value, key: &str, kind: Kind) -> Option<Value> {
+    let resource = parse(view, settings, key, kind.type_url())?;
+    if resource.given("name").is_none() {
+        view.warn(format!("{key} is not applied: give it a name"));
+        return None;
+    }
+    Some(resource)
+}
+
+/// The tracing of connection managers, if it is set and valid.
+pub(crate) fn tracing(view: &View<'_>, settings: &Value) -> Option<Value> {
+    parse(view, settings, "envoy_listener_tracing_json", TRACING)
+}
+
+fn parse(view: &View<'_>, settings: &Value, key: &str, type_url: &str) -> Option<Value> {
+    let (text, descriptor) = (settings.given(key)?, encode::descriptor(type_url)?);
+    let parse = || -> Result<Value, Error> {
+        let mut json: Value = serde_json::from_str(text)?;
+        if let Some(fields) = json.as_object_mut() {
+            fields.shift_remove("@type");
+        }
+        wrap_unknown_types(&mut json);
+        encode::to_json(&DynamicMessage::deserialize(descriptor, json)?)
+    };
+    let warn = |error: &Error| view.warn(format!("{key} is not applied, correct it: {error}"));
+    parse().inspect_err(warn).ok()
+}
+
+/// Leaves extensions that the descriptors lack in their JSON form, which Envoy converts itself.
+fn wrap_unknown_types(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(wrap_unknown_types),
+        Value::Object(fields) => match fields.get("@type").and_then(Value::as_str) {
+            Some(type_url) if type_url.ends_with(".TypedStruct") => {
+                fields.insert("@type".to_owned(), typed_struct());
+            }
+            Some(type_url) if encode::descriptor(type_url).is_none() => {
+                let type_url = fields.shift_remove("@type");
+                *value = json!({"@type": typed_struct(), "type_url": type_url, "value": fields});
+            }
+            _ => fields.values_mut().for_each(wrap_unknown_types),
+        },
+        _ => {}
+    }
+}
+
+fn typed_struct() -> Value {
+    format!("{TYPE_PREFIX}xds.type.v3.TypedStruct").into()
+}

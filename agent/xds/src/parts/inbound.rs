@@ -1,0 +1,138 @@
+//! Filter chains that end mutual TLS for a service and enforce its intentions, in sidecars and terminating gateways.
+
+use serde_json::{Value, json};
+
+use super::listener::http_filter;
+use super::rbac::{Intentions, Layer};
+use super::{Protocol, extension, typed};
+use crate::config::Builder;
+use crate::encode::Kind;
+use crate::fields::{Fields as _, extend};
+
+const HTTP_RBAC: &str = "envoy.filters.http.rbac";
+
+/// A service that a filter chain leads to.
+pub(crate) struct Inbound<'a> {
+    pub(crate) stat_prefix: &'a str,
+    /// The name of its route configuration.
+    pub(crate) routes: &'a str,
+    pub(crate) cluster: &'a str,
+    /// The secret with its certificate.
+    pub(crate) certificate: &'a str,
+    pub(crate) protocol: Protocol,
+    pub(crate) intentions: &'a Intentions<'a>,
+    /// Further fields of the route's action, or of the TCP proxy.
+    pub(crate) options: Value,
+}
+
+impl Builder<'_> {
+    /// The filter chain of a service. For HTTP it adds the route configuration.
+    pub(crate) fn inbound_chain(&mut self, inbound: Inbound<'_>) -> Value {
+        let tls = self.incoming_tls(inbound.certificate, inbound.protocol);
+        let filters = match inbound.protocol.is_http() {
+            true => vec![self.inbound_http(inbound)],
+            false => vec![
+                self.connection_filter(inbound.intentions),
+                self.tcp_proxy(inbound.stat_prefix, inbound.cluster, inbound.options),
+            ],
+        };
+        json!({"filters": filters, "transport_socket": tls})
+    }
+
+    /// Adds a listener with such chains. A faulty log format or tracer must not keep new intentions from it.
+    pub(crate) fn add_inbound_listener(&mut self, listener: Value) {
+        let mut fallback = listener.clone();
+        let has_tracer = self
+            .settings()
+            .given("envoy_listener_tracing_json")
+            .is_some();
+        if has_tracer || self.proxy.field("AccessLogs").flag("Enabled") {
+            remove_telemetry(&mut fallback);
+        }
+        self.add_with_intentions(Kind::Listener, listener, fallback);
+    }
+
+    /// The network filter that enforces intentions on connections.
+    pub(crate) fn connection_filter(&self, intentions: &Intentions<'_>) -> Value {
+        if intentions.has_permissions() {
+            self.view.warn(
+                "intentions with Permissions deny all connections to a service whose protocol is tcp: set its protocol to http",
+            );
+        }
+        let rules = intentions.rules(Layer::Connections);
+        let fields = json!({"stat_prefix": "connect_authz", "rules": rules});
+        extension(
+            "envoy.filters.network.rbac",
+            "filters.network.rbac.v3.RBAC",
+            fields,
+        )
+    }
+
+    /// Makes a connection manager normalise each request, and then check it against these rules.
+    pub(crate) fn guard_requests(&self, manager: &mut Value, rules: Value) {
+        self.normalize_requests(manager);
+        let rbac = http_filter("rbac", "RBAC", json!({"rules": rules}));
+        let filters = [rbac]
+            .into_iter()
+            .chain(manager.list("http_filters").iter().cloned());
+        manager["http_filters"] = filters.collect();
+    }
+
+    /// Makes a connection manager normalise each request as the `mesh` entry says.
+    pub(crate) fn normalize_requests(&self, manager: &mut Value) {
+        let incoming = self.mesh.field("HTTP").field("Incoming");
+        let settings = incoming.field("RequestNormalization");
+        let normalization = json!({
+            "normalize_path": !settings.flag("InsecureDisablePathNormalization"),
+            "merge_slashes": settings.flag("MergeSlashes").then_some(true),
+            "path_with_escaped_slashes_action": settings.given("PathWithEscapedSlashesAction"),
+        });
+        extend(manager, normalization);
+        if let Some(action) = settings.given("HeadersWithUnderscoresAction") {
+            manager["common_http_protocol_options"]["headers_with_underscores_action"] =
+                action.into();
+        }
+    }
+
+    /// The intentions are in the route configuration, and override the filter's rules, which allow nothing. So a change
+    /// applies to the next request of open connections, and drains none of them.
+    fn inbound_http(&mut self, inbound: Inbound<'_>) -> Value {
+        let mut action = json!({"cluster": inbound.cluster});
+        extend(&mut action, inbound.options);
+        let routes = |layer: Layer| {
+            let rbac = json!({"rbac": {"rules": inbound.intentions.rules(layer)}});
+            let host = json!({
+                "name": inbound.routes,
+                "domains": ["*"],
+                "routes": [{"match": {"prefix": "/"}, "route": action}],
+                "typed_per_filter_config": {HTTP_RBAC: typed("filters.http.rbac.v3.RBACPerRoute", rbac)},
+            });
+            self.route_config(inbound.routes, vec![host])
+        };
+        let (routes, fallback) = (routes(Layer::Requests), routes(Layer::Connections));
+        self.add_with_intentions(Kind::Route, routes, fallback);
+
+        let mut filter = self.http_proxy(inbound.stat_prefix, inbound.routes, inbound.protocol);
+        let manager = &mut filter["typed_config"];
+        self.guard_requests(manager, json!({"action": "ALLOW"}));
+        let hides_client = self.mesh.field("HTTP").flag("SanitizeXForwardedClientCert");
+        // The certificates would exceed the 8 KiB of metadata that many gRPC servers accept.
+        if !hides_client && inbound.protocol != Protocol::Grpc {
+            manager["forward_client_cert_details"] = "APPEND_FORWARD".into();
+            manager["set_current_client_cert_details"] =
+                json!({"subject": true, "cert": true, "chain": true, "dns": true, "uri": true});
+        }
+        filter
+    }
+}
+
+fn remove_telemetry(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_telemetry),
+        Value::Object(fields) => {
+            fields.retain(|name, _| name != "access_log" && name != "tracing");
+            fields.values_mut().for_each(remove_telemetry);
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,250 @@
+//! Intentions as rules of Envoy's RBAC filters.
+//!
+//! The rules always list what is allowed, whatever the default policy is. So what is left out, or cannot be enforced, is
+//! denied.
+
+use serde_json::{Map, Value, json};
+
+use super::route::{header_matchers, regex};
+use crate::config::Builder;
+use crate::facts::Need;
+use crate::fields::Fields as _;
+use agent_state::entries::intentions::{ANY, is_local};
+use agent_types::percent::{SEGMENT, encode};
+
+/// Most permissions of one source. Each allowing one repeats the denying ones before it.
+const PERMISSIONS_MAX: usize = 256;
+
+/// The extension of Consul that authorizes requests.
+const EXTERNAL_AUTHORIZATION: &str = "builtin/ext-authz";
+
+/// Who may connect to a service.
+pub(crate) struct Intentions<'a> {
+    /// Sources with an intention of their own.
+    named: Vec<(&'a str, Access<'a>)>,
+    others: Access<'a>,
+    /// What applies to a request that matches no permission.
+    allows_by_default: bool,
+    trust_domain: &'a str,
+}
+
+#[derive(Clone, Copy)]
+enum Access<'a> {
+    Allow,
+    Deny,
+    /// The first of these permissions that matches a request decides.
+    Requests(&'a [Value]),
+}
+
+/// What a filter can tell apart.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Layer {
+    /// Sources with permissions are denied.
+    Connections,
+    Requests,
+}
+
+/// Whether a service must not run without this one of its `EnvoyExtensions`.
+pub(crate) fn is_needed(extension: &Value) -> bool {
+    extension.flag("Required") || extension.text("Name") == EXTERNAL_AUTHORIZATION
+}
+
+impl<'a> Builder<'a> {
+    /// The intentions of a service that has these `EnvoyExtensions`.
+    pub(crate) fn intentions(&self, service: &str, extensions: &[Value]) -> Intentions<'a> {
+        let mut intentions = Intentions {
+            named: Vec::new(),
+            others: Access::Deny,
+            allows_by_default: self.agent.allows_by_default,
+            trust_domain: self.trust_domain,
+        };
+        let entries = self.view.entries(Need::IntentionsTo(service.to_owned()));
+        let Some(entries) = entries.filter(|_| self.can_skip(service, extensions)) else {
+            return intentions;
+        };
+        // The service's own entry has precedence over the one for all destinations, and a name over the wildcard.
+        let (wild, own): (Vec<_>, Vec<_>) = entries.iter().partition(|one| one.text("Name") == ANY);
+        let mut seen = std::collections::BTreeSet::new();
+        for entry in own.into_iter().chain(wild) {
+            if needs_jwt(entry) && entry.list("Sources").is_empty() {
+                self.warn_of_jwt(service);
+                return intentions;
+            }
+            let sources = entry.list("Sources").iter();
+            let is_local = |one: &&Value| one.as_object().is_some_and(is_local);
+            let mut wildcard = None;
+            for source in sources.filter(is_local) {
+                match (source.text("Name"), self.access(entry, source)) {
+                    (ANY, access) => wildcard = Some(access),
+                    (name, access) if seen.insert(name) => intentions.named.push((name, access)),
+                    _ => {}
+                }
+            }
+            if let Some(access) = wildcard {
+                intentions.others = access;
+                return intentions;
+            }
+        }
+        if intentions.allows_by_default {
+            intentions.others = Access::Allow;
+        }
+        intentions
+    }
+
+    /// Whether a service may run without its `EnvoyExtensions`, none of which is applied.
+    pub(crate) fn can_skip(&self, service: &str, extensions: &[Value]) -> bool {
+        let mut can_skip = true;
+        for extension in extensions {
+            let name = extension.text("Name");
+            let is_needed = is_needed(extension);
+            let effect = match is_needed {
+                true => format!("all connections to {service:?} are denied"),
+                false => "it is skipped".to_owned(),
+            };
+            self.view.warn(format!(
+                "the Envoy extension {name:?} is not supported, so {effect}: remove it from EnvoyExtensions"
+            ));
+            can_skip &= !is_needed;
+        }
+        can_skip
+    }
+
+    fn warn_of_jwt(&self, to: &str) {
+        self.view.warn(format!(
+                "JWT providers are not supported, so requests to {to:?} that need a JWT are denied: remove JWT from its service-intentions"
+            ));
+    }
+
+    fn access(&self, entry: &Value, source: &'a Value) -> Access<'a> {
+        let (from, to) = (source.text("Name"), entry.text("Name"));
+        let permissions = source.list("Permissions");
+        if needs_jwt(entry) || permissions.iter().any(needs_jwt) {
+            self.warn_of_jwt(to);
+        }
+        if permissions.len() > PERMISSIONS_MAX {
+            self.view.warn(format!(
+                "the intention from {from:?} to {to:?} has more than {PERMISSIONS_MAX} permissions, so it denies all requests: combine them with PathRegex"
+            ));
+            return Access::Deny;
+        }
+        match (source.text("Action"), permissions) {
+            _ if needs_jwt(entry) => Access::Deny,
+            ("allow", []) => Access::Allow,
+            (_, []) => Access::Deny,
+            (_, permissions) => Access::Requests(permissions),
+        }
+    }
+}
+
+impl Intentions<'_> {
+    /// The `rules` of an RBAC filter.
+    pub(crate) fn rules(&self, layer: Layer) -> Value {
+        let named = self.named.iter();
+        let named = named.map(|(name, access)| (self.principal(Some(name)), *access));
+        let mut sources: Vec<_> = named.collect();
+        let restricted = sources
+            .iter()
+            .filter(|(_, access)| !matches!(access, Access::Allow));
+        let restricted: Vec<_> = restricted.map(|(principal, _)| principal).collect();
+        let others = match restricted.is_empty() {
+            true => self.principal(None),
+            false => {
+                let not_restricted = json!({"not_id": {"or_ids": {"ids": restricted}}});
+                json!({"and_ids": {"ids": [self.principal(None), not_restricted]}})
+            }
+        };
+        sources.push((others, self.others));
+
+        let (mut policies, mut allowed) = (Map::new(), Vec::new());
+        for (principal, access) in sources {
+            match access {
+                Access::Allow => allowed.push(principal),
+                Access::Requests(permissions) if layer == Layer::Requests => {
+                    let permissions = self.allowed_requests(permissions);
+                    if !permissions.is_empty() {
+                        let name = format!("consul-intentions-layer7-{}", policies.len());
+                        let policy = json!({"principals": [principal], "permissions": permissions});
+                        policies.insert(name, policy);
+                    }
+                }
+                Access::Requests(_) | Access::Deny => {}
+            }
+        }
+        if !allowed.is_empty() {
+            let policy = json!({"principals": allowed, "permissions": [{"any": true}]});
+            policies.insert("consul-intentions-layer4".to_owned(), policy);
+        }
+        json!({"action": "ALLOW", "policies": policies})
+    }
+
+    /// Whether a source has permissions for HTTP requests.
+    pub(crate) fn has_permissions(&self) -> bool {
+        let mut all = self
+            .named
+            .iter()
+            .map(|(_, access)| access)
+            .chain([&self.others]);
+        all.any(|access| matches!(access, Access::Requests(_)))
+    }
+
+    /// Matches a service of any datacenter, or all services.
+    fn principal(&self, service: Option<&str>) -> Value {
+        let domain = regex_lite::escape(self.trust_domain);
+        let service = service.map(|name| regex_lite::escape(&encode(name, SEGMENT)));
+        let service = service.as_deref().unwrap_or("[^/]+");
+        let id = format!("^spiffe://{domain}/ns/default/dc/[^/]+/svc/{service}$");
+        json!({"authenticated": {"principal_name": {"safe_regex": regex(&id)}}})
+    }
+
+    /// Envoy's rules have no order, so each allowing permission excludes the denying ones before it.
+    fn allowed_requests(&self, permissions: &[Value]) -> Vec<Value> {
+        let (mut allowed, mut denied) = (Vec::new(), Vec::new());
+        let mut allow = |rule: Value, denied: &[Value]| {
+            let not_denied = json!({"not_rule": {"or_rules": {"rules": denied}}});
+            allowed.push(match denied {
+                [] => rule,
+                _ => json!({"and_rules": {"rules": [rule, not_denied]}}),
+            });
+        };
+        for permission in permissions {
+            let allows = permission.text("Action") == "allow" && !needs_jwt(permission);
+            let rule = request_rule(permission.field("HTTP"), allows);
+            match allows {
+                true => allow(rule, &denied),
+                false => denied.push(rule),
+            }
+        }
+        if self.allows_by_default {
+            allow(json!({"any": true}), &denied);
+        }
+        allowed
+    }
+}
+
+fn needs_jwt(fields: &Value) -> bool {
+    !fields.field("JWT").list("Providers").is_empty()
+}
+
+/// Matches the requests of the `HTTP` block of a permission.
+fn request_rule(http: &Value, allows: bool) -> Value {
+    let path = (http.given("PathExact").map(|path| json!({"exact": path})))
+        .or_else(|| Some(json!({"prefix": http.given("PathPrefix")?})))
+        .or_else(|| Some(json!({"safe_regex": regex(http.given("PathRegex")?)})));
+    let path = path.map(|path| json!({"url_path": {"path": path}}));
+    let headers = header_matchers(http).into_iter().map(|mut header| {
+        // Otherwise a request would escape "deny unless the header has this value" by not having the header.
+        if !allows && header.flag("invert_match") && header.get("string_match").is_some() {
+            header["treat_missing_header_as_empty"] = true.into();
+        }
+        header
+    });
+    let rules = path
+        .into_iter()
+        .chain(headers.map(|header| json!({"header": header})));
+    let mut rules: Vec<Value> = rules.collect();
+    match rules.len() {
+        0 => json!({"any": true}),
+        1 => rules.remove(0),
+        _ => json!({"and_rules": {"rules": rules}}),
+    }
+}

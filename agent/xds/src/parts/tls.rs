@@ -1,0 +1,245 @@
+//! TLS of listeners and clusters.
+//!
+//! Certificates and roots are resources of their own (SDS). So their rotation changes no listener and no cluster, and
+//! drains no connection.
+
+use serde_json::{Value, json};
+
+use super::{Protocol, extension};
+use crate::config::Builder;
+use crate::encode::Kind;
+use crate::facts::{Fact, Need};
+use crate::fields::{Fields as _, extend};
+use agent_types::spiffe;
+
+/// The secret with the proxy's own certificate. It has one name in all proxies, so that their clusters are equal.
+pub(crate) const OWN_CERTIFICATE: &str = "connect_leaf";
+const ROOTS: &str = "connect_roots";
+
+/// The effect of settings that are not valid.
+const INVALID: &str = "only TLS 1.3 is used, because TLSMinVersion, TLSMaxVersion or CipherSuites is not valid: use TLSv1_0 to TLSv1_3, and IANA names";
+
+/// Oldest first. Envoy has the same names.
+const VERSIONS: [&str; 4] = ["TLSv1_0", "TLSv1_1", "TLSv1_2", NEWEST];
+const NEWEST: &str = "TLSv1_3";
+
+impl Builder<'_> {
+    /// Adds the certificate of a service and the roots as secrets. `None` if there is no such certificate.
+    pub(crate) fn add_leaf(
+        &mut self,
+        secret: &str,
+        service: &str,
+        hosts: Vec<String>,
+    ) -> Option<()> {
+        let service = service.to_owned();
+        let Fact::Leaf {
+            certificate,
+            private_key,
+        } = self.view.get(Need::Leaf { service, hosts })?
+        else {
+            return None;
+        };
+        self.add_certificate(secret, certificate, private_key);
+        let trusted = json!({"trusted_ca": {"inline_string": self.roots}});
+        self.add(
+            Kind::Secret,
+            json!({"name": ROOTS, "validation_context": trusted}),
+        );
+        Some(())
+    }
+
+    /// Whether the CA signs a name. One that a server could have would leave the gateway without any certificate.
+    pub(crate) fn can_certify(&self, name: &str) -> bool {
+        let mut domains = self.agent.domains.iter();
+        let is_in_domain =
+            domains.any(|domain| name.ends_with(&format!(".{}", domain.to_lowercase())));
+        name != "*" && !(is_in_domain && (name.starts_with('*') || name.starts_with("server.")))
+    }
+
+    /// Warns of TLS settings that are not valid.
+    pub(crate) fn check_tls(&self, settings: &Value) {
+        if valid_parameters(settings).is_none() {
+            self.view.warn(INVALID);
+        }
+    }
+
+    /// Adds a certificate and its key, both in PEM, as a secret.
+    pub(crate) fn add_certificate(&mut self, secret: &str, certificate: &str, private_key: &str) {
+        let pair = json!({
+            "certificate_chain": {"inline_string": certificate},
+            "private_key": {"inline_string": private_key},
+        });
+        self.add(
+            Kind::Secret,
+            json!({"name": secret, "tls_certificate": pair}),
+        );
+    }
+
+    /// The transport socket of a listener that accepts members of the mesh only.
+    pub(crate) fn incoming_tls(&self, certificate: &str, protocol: Protocol) -> Value {
+        let settings = self.mesh.field("TLS").field("Incoming");
+        let mut common = common_context(settings, &[secret(certificate)], protocol);
+        common["validation_context_sds_secret_config"] = secret(ROOTS);
+        downstream(json!({"common_tls_context": common, "require_client_certificate": true}))
+    }
+
+    /// The transport socket of a cluster whose endpoints must have the identity of this service.
+    pub(crate) fn outgoing_tls(&self, sni: &str, service: &str, datacenter: &str) -> Value {
+        let settings = self.mesh.field("TLS").field("Outgoing");
+        let mut common = common_context(settings, &[secret(OWN_CERTIFICATE)], Protocol::Tcp);
+        let id = spiffe::of_service(self.trust_domain, datacenter, service);
+        common["combined_validation_context"] = json!({
+            "default_validation_context": {
+                "match_typed_subject_alt_names": [{"san_type": "URI", "matcher": {"exact": id}}],
+            },
+            "validation_context_sds_secret_config": secret(ROOTS),
+        });
+        upstream(json!({"common_tls_context": common, "sni": sni}))
+    }
+}
+
+/// Refers to a secret of this stream. Without the secret nothing could connect, so Envoy waits for it without a limit.
+pub(crate) fn secret(name: &str) -> Value {
+    let source = json!({"ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s"});
+    json!({"name": name, "sds_config": source})
+}
+
+/// Refers to a secret of another SDS server, by an `SDS` block of a gateway; `None` if the block names none.
+pub(crate) fn external_secret(sds: &Value, default_cluster: &str) -> Option<Value> {
+    let cluster = sds.given("ClusterName").unwrap_or(default_cluster);
+    let server = json!({
+        "api_type": "GRPC",
+        "transport_api_version": "V3",
+        "grpc_services": [{"envoy_grpc": {"cluster_name": cluster}, "timeout": "5s"}],
+    });
+    let source = json!({"api_config_source": server, "resource_api_version": "V3"});
+    Some(json!({"name": sds.given("CertResource")?, "sds_config": source}))
+}
+
+/// The transport socket of a gateway's listener for clients outside the mesh.
+pub(crate) fn public_tls(settings: &Value, secrets: &[Value], protocol: Protocol) -> Value {
+    downstream(json!({"common_tls_context": common_context(settings, secrets, protocol)}))
+}
+
+/// The transport socket of a cluster, from the fields of its `UpstreamTlsContext`.
+pub(crate) fn upstream(context: Value) -> Value {
+    extension(
+        "tls",
+        "transport_sockets.tls.v3.UpstreamTlsContext",
+        context,
+    )
+}
+
+fn downstream(context: Value) -> Value {
+    extension(
+        "tls",
+        "transport_sockets.tls.v3.DownstreamTlsContext",
+        context,
+    )
+}
+
+fn common_context(settings: &Value, secrets: &[Value], protocol: Protocol) -> Value {
+    let alpn = match protocol {
+        Protocol::Tcp => Value::Null,
+        Protocol::Http => json!(["http/1.1"]),
+        Protocol::Http2 | Protocol::Grpc => json!(["h2", "http/1.1"]),
+    };
+    let mut common = json!({"tls_certificate_sds_secret_configs": secrets});
+    let more = json!({"tls_params": parameters(settings), "alpn_protocols": alpn});
+    extend(&mut common, more);
+    common
+}
+
+/// Envoy's TLS parameters for `TLSMinVersion`, `TLSMaxVersion` and `CipherSuites`; the strictest if they are not valid.
+fn parameters(settings: &Value) -> Value {
+    let strictest =
+        || json!({"tls_minimum_protocol_version": NEWEST, "tls_maximum_protocol_version": NEWEST});
+    valid_parameters(settings).unwrap_or_else(strictest)
+}
+
+/// Why the versions or cipher suites of these settings do not have their effect, if so.
+pub(crate) fn problem(settings: &Value) -> Option<&'static str> {
+    if valid_parameters(settings).is_none() {
+        return Some(INVALID);
+    }
+    let allows_newest = ["", "TLS_AUTO", NEWEST].contains(&settings.text("TLSMaxVersion"));
+    (allows_newest && !settings.list("CipherSuites").is_empty()).then_some(
+        "CipherSuites does not apply to TLS 1.3, which is preferred: to enforce it, set the maximum version to TLSv1_2",
+    )
+}
+
+/// Whether these settings have a version or a cipher suite.
+pub(crate) fn has_parameters(settings: &Value) -> bool {
+    let version = settings
+        .given("TLSMinVersion")
+        .or(settings.given("TLSMaxVersion"));
+    version.is_some() || !settings.list("CipherSuites").is_empty()
+}
+
+fn valid_parameters(settings: &Value) -> Option<Value> {
+    let version = |name: &str| settings.given(name).filter(|one| *one != "TLS_AUTO");
+    // As a client, Envoy offers TLS 1.3 only if it is told to.
+    let (min, max) = (
+        version("TLSMinVersion"),
+        version("TLSMaxVersion").unwrap_or(NEWEST),
+    );
+    let is_ordered =
+        VERSIONS.contains(&max) && min.is_none_or(|min| VERSIONS.contains(&min) && min <= max);
+    let suites: Vec<String> = settings
+        .texts("CipherSuites")
+        .into_iter()
+        .map(suite_name)
+        .collect();
+    (is_ordered && suites.iter().all(|suite| is_known_suite(suite))).then(|| {
+        json!({"tls_minimum_protocol_version": min, "tls_maximum_protocol_version": max, "cipher_suites": suites})
+    })
+}
+
+/// Whether Envoy has a cipher suite with this name.
+fn is_known_suite(name: &str) -> bool {
+    let exchanged = name
+        .strip_prefix("ECDHE-ECDSA-")
+        .or(name.strip_prefix("ECDHE-RSA-"));
+    let ciphers = [
+        "AES128-GCM-SHA256",
+        "AES256-GCM-SHA384",
+        "AES128-SHA",
+        "AES256-SHA",
+    ];
+    ciphers.contains(&exchanged.unwrap_or(name)) || exchanged == Some("CHACHA20-POLY1305")
+}
+
+/// BoringSSL's name for the IANA name of a cipher suite.
+fn suite_name(iana: &str) -> String {
+    const WORDS: [(&str, &str); 7] = [
+        ("TLS_RSA_WITH_", ""),
+        ("TLS_", ""),
+        ("WITH_", ""),
+        ("AES_", "AES"),
+        ("CBC_", ""),
+        ("POLY1305_SHA256", "POLY1305"),
+        ("_", "-"),
+    ];
+    (WORDS.iter()).fold(iana.to_owned(), |name, (from, to)| name.replace(from, to))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn cipher_suites_get_the_names_of_boringssl() {
+        for (iana, name) in [
+            (
+                "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+                "ECDHE-ECDSA-AES128-GCM-SHA256",
+            ),
+            (
+                "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
+                "ECDHE-RSA-CHACHA20-POLY1305",
+            ),
+            ("TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA", "ECDHE-RSA-AES256-SHA"),
+            ("TLS_RSA_WITH_AES_256_GCM_SHA384", "AES256-GCM-SHA384"),
+        ] {
+            assert_eq!(super::suite_name(iana), name);
+        }
+    }
+}

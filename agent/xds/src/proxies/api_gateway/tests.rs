@@ -1,0 +1,197 @@
+use serde_json::{Value, json};
+
+use crate::fields::Fields as _;
+use crate::tests::{Served, World, gateway};
+use crate::{Kind, Need};
+
+const PEM: &str = "-----BEGIN X-----\n-----END X-----";
+
+/// A gateway with the HTTP listener `l` on port 80, which has these further fields, and a route with these rules.
+fn world(mut listener: Value, rules: Value) -> World {
+    crate::fields::extend(
+        &mut listener,
+        json!({"Name": "l", "Port": 80, "Protocol": "http"}),
+    );
+    let mut world = World::default();
+    world
+        .http()
+        .entry(json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [listener], "Defaults": {"MaxConnections": 7}}))
+        .entry(json!({"Kind": "http-route", "Name": "r", "Parents": [{"Name": "edge"}], "Rules": rules}));
+    world
+}
+
+fn to_web() -> Value {
+    json!([{"Services": [{"Name": "web"}]}])
+}
+
+fn serve(world: &World) -> Served {
+    world.serve(&gateway("api-gateway", "edge", json!({})))
+}
+
+fn routes(served: &Served) -> &[Value] {
+    served.get(Kind::Route, "80")["virtual_hosts"][0].list("routes")
+}
+
+fn tls(served: &Served) -> &Value {
+    let chain = &served.get(Kind::Listener, "api-gateway:10.0.0.1:80")["filter_chains"][0];
+    &chain["transport_socket"]["typed_config"]["common_tls_context"]
+}
+
+#[test]
+fn matches_have_the_precedence_of_the_gateway_api() {
+    let path = |how: &str, value: &str| json!({"Path": {"Match": how, "Value": value}});
+    let present = json!([{"Match": "present", "Name": "x"}]);
+    let ranked = [
+        path("exact", "/"),
+        path("regex", "/a"),
+        path("prefix", "/long"),
+        path("prefix", "/a"),
+        json!({"Method": "get"}),
+        json!({"Headers": present}),
+        json!({"Query": present}),
+        json!({}),
+    ];
+    let rules = ranked.iter().enumerate().rev();
+    let rules = rules.map(|(at, one)| json!({"Matches": [one], "Services": [{"Name": at}]}));
+    let served = serve(&world(json!({}), rules.collect()));
+    let clusters = routes(&served)
+        .iter()
+        .map(|route| &route["route"]["weighted_clusters"]["clusters"][0]);
+    let order: String = clusters.map(|cluster| &cluster.text("name")[..1]).collect();
+    assert_eq!(order, "01234567");
+}
+
+#[test]
+fn weights_multiply_with_those_of_splitters_and_the_lowest_limit_applies() {
+    let limited = |most: u32| json!({"Name": "api", "Limits": {"MaxConnections": most}});
+    let rules = json!([{"Services": [{"Name": "web", "Weight": 3}, limited(20)]}, {"Services": [limited(10)]}]);
+    let mut world = world(json!({}), rules);
+    world
+        .entry(json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 50}, {"Weight": 50, "Service": "next"}]}))
+        .entry(json!({"Kind": "service-router", "Name": "web", "Routes": [{"Destination": {"Service": "routed"}}]}));
+    let served = serve(&world);
+    let clusters = routes(&served)[0]["route"]["weighted_clusters"]
+        .list("clusters")
+        .iter();
+    let weights: Vec<_> = clusters
+        .map(|one| (&one.text("name")[..3], one.number("weight").unwrap()))
+        .collect();
+    assert_eq!(
+        weights,
+        [("web", 375_000), ("nex", 375_000), ("api", 250_000)]
+    );
+    for (service, most) in [("api", 10), ("web", 7)] {
+        let limits = &served.get(Kind::Cluster, service)["circuit_breakers"]["thresholds"][0];
+        assert_eq!(limits["max_connections"], most);
+    }
+}
+
+#[test]
+fn a_listener_with_tls_settings_is_never_served_in_plaintext() {
+    let listener = json!({"TLS": {"Certificates": [{"Name": "c"}], "MinVersion": "TLSv1_3"}});
+    let mut with_certificate = world(listener, to_web());
+    assert!(serve(&with_certificate).names(Kind::Listener).is_empty());
+    serve(&with_certificate).assert_warns("lacks the certificate \"c\"");
+    with_certificate.entry(
+        json!({"Kind": "inline-certificate", "Name": "c", "Certificate": PEM, "PrivateKey": PEM}),
+    );
+    let served = serve(&with_certificate);
+    assert_eq!(
+        tls(&served)["tls_params"]["tls_minimum_protocol_version"],
+        "TLSv1_3"
+    );
+    assert_eq!(
+        tls(&served)["tls_certificate_sds_secret_configs"][0]["name"],
+        "inline-certificate~c"
+    );
+    let (kind, name) = ("inline-certificate", "c".to_owned());
+    with_certificate
+        .unavailable
+        .push(Need::Entry { kind, name });
+    assert!(serve(&with_certificate).names(Kind::Listener).is_empty());
+
+    for (settings, secret) in [
+        (json!({"MinVersion": "TLSv1_2"}), "connect_leaf"),
+        (
+            json!({"SDS": {"ClusterName": "vault", "CertResource": "outside"}}),
+            "outside",
+        ),
+    ] {
+        let served = serve(&world(json!({"TLS": settings}), to_web()));
+        assert_eq!(
+            tls(&served)["tls_certificate_sds_secret_configs"][0]["name"],
+            secret
+        );
+    }
+}
+
+#[test]
+fn a_route_with_its_own_certificate_is_served_only_with_it() {
+    let with = |sds: Value| {
+        let mut world = world(json!({}), to_web());
+        let rules = json!([{"Services": [{"Name": "bank", "TLS": {"SDS": sds}}]}]);
+        world.entry(json!({"Kind": "http-route", "Name": "s", "Parents": [{"Name": "edge"}], "Hostnames": ["a.b"], "Rules": rules}));
+        serve(&world)
+    };
+    let served = with(json!({"ClusterName": "vault", "CertResource": "bank"}));
+    assert_eq!(
+        tls(&served)["tls_certificate_sds_secret_configs"][0]["name"],
+        "bank"
+    );
+    let unnamed = with(json!({"CertResource": "bank"}));
+    unnamed.assert_warns("set TLS.SDS.ClusterName");
+    for served in [served, unnamed] {
+        let plain = &served.resources[&(Kind::Route, "80".to_owned())];
+        assert!(!plain.to_string().contains("bank"), "{plain}");
+    }
+}
+
+#[test]
+fn what_cannot_be_enforced_denies() {
+    let statuses = |world: &World| -> Vec<Option<u32>> {
+        let served = serve(world);
+        routes(&served)
+            .iter()
+            .map(|route| route["direct_response"].number("status"))
+            .collect()
+    };
+    let jwt = json!({"JWT": {"Providers": [{"Name": "p"}]}});
+    for policy in ["Default", "Override"] {
+        assert_eq!(
+            statuses(&world(json!({policy: jwt}), to_web())),
+            [Some(403)]
+        );
+    }
+    let rules = json!([
+        {"Filters": jwt, "Services": [{"Name": "web"}]},
+        {"Services": [{"Name": "web"}, {"Name": "api", "Filters": jwt}]},
+        {"Services": [{"Name": "web"}]},
+        {},
+    ]);
+    let mut world = world(json!({}), rules);
+    assert_eq!(statuses(&world), [Some(403), Some(403), None, Some(500)]);
+    world.entry(json!({"Kind": "service-defaults", "Name": "edge", "EnvoyExtensions": [{"Name": "x", "Required": true}]}));
+    assert_eq!(statuses(&world), [Some(403)]);
+}
+
+#[test]
+fn the_certificate_from_the_ca_has_no_name_of_a_server() {
+    let mut world = world(json!({"TLS": {"MinVersion": "TLSv1_2"}}), to_web());
+    let hostnames = ["a.b", "server.dc1.consul", "*.dc1.consul"];
+    world.entry(json!({"Kind": "http-route", "Name": "s", "Parents": [{"Name": "edge"}], "Hostnames": hostnames, "Rules": to_web()}));
+    let served = serve(&world);
+    let leaf = &served.get(Kind::Secret, "connect_leaf")["tls_certificate"]["certificate_chain"];
+    let names = r#"["*.api-gateway.consul", "*.api-gateway.dc1.consul", "a.b"]"#;
+    assert!(leaf.text("inline_string").ends_with(names), "{leaf}");
+}
+
+#[test]
+fn the_certificate_from_the_ca_has_a_limited_number_of_names() {
+    let mut world = world(json!({"TLS": {"MinVersion": "TLSv1_2"}}), to_web());
+    let names: Vec<String> = (0..1100).map(|n| format!("h{n}.example")).collect();
+    world.entry(json!({"Kind": "http-route", "Name": "r", "Parents": [{"Name": "edge"}], "Hostnames": names, "Rules": to_web()}));
+    let served = serve(&world);
+    let leaf = &served.get(Kind::Secret, "connect_leaf")["tls_certificate"]["certificate_chain"];
+    assert_eq!(leaf.text("inline_string").matches(", ").count() + 1, 1024);
+    served.assert_warns("use wildcards");
+}

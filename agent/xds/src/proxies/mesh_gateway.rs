@@ -1,0 +1,96 @@
+//! A mesh gateway: it passes connections between datacenters by their server name, without ending their TLS.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::config::Builder;
+use crate::encode::Kind;
+use crate::facts::Need;
+use crate::fields::Fields as _;
+use crate::instances::{Network, Selection, Source};
+use crate::parts::listener::{self, Direction};
+use crate::parts::{Protocol, cluster, extension, route};
+use agent_state::ServiceGroup;
+
+pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
+    let (view, own) = (builder.view, builder.datacenter());
+    let datacenters = view.names(Need::Datacenters).unwrap_or_default().iter();
+    let remote = datacenters.filter(|datacenter| *datacenter != own);
+    let remote: Vec<_> = remote
+        .map(|name| (name, add_datacenter(builder, name)))
+        .collect();
+    for service in view.services(ServiceGroup::Mesh, own).unwrap_or_default() {
+        add_service(builder, service);
+    }
+    for address in builder.bind_addresses() {
+        let chains = remote.iter().map(|(datacenter, cluster)| {
+            let stat_prefix = format!("mesh_gateway_remote.{}.{datacenter}", address.name);
+            let filter = builder.tcp_proxy(&stat_prefix, cluster, Value::Null);
+            json!({"filter_chain_match": {"server_names": [format!("*.{cluster}")]}, "filters": [filter]})
+        });
+        // The server name is the name of the cluster. Other names would reach the clusters of the bootstrap configuration.
+        let message = "filters.network.sni_cluster.v3.SniCluster";
+        let by_name = extension("envoy.filters.network.sni_cluster", message, Value::Null);
+        let stat_prefix = format!("mesh_gateway_local.{}", address.name);
+        let local = json!({
+            "filter_chain_match": {"server_names": [format!("*.{}", datacenter_sni(builder, own))]},
+            "filters": [by_name, builder.tcp_proxy(&stat_prefix, "", Value::Null)],
+        });
+        let (socket, chains) = (
+            (address.host, address.port),
+            chains.chain([local]).collect(),
+        );
+        let mut listener = builder.listener(address.name, socket, Direction::Unspecified, chains);
+        listener["listener_filters"] = json!([listener::tls_inspector()]);
+        builder.add(Kind::Listener, listener);
+    }
+    Some(())
+}
+
+fn datacenter_sni(builder: &Builder<'_>, datacenter: &str) -> String {
+    format!("{datacenter}.internal.{}", builder.trust_domain)
+}
+
+fn new_cluster(builder: &Builder<'_>, name: &str, timeout: Option<Duration>) -> Value {
+    let timeout = timeout.or(builder.settings().millis("connect_timeout_ms"));
+    let mut cluster = cluster::new(name, timeout, Protocol::Tcp);
+    cluster::set_limits(&mut cluster, builder.settings());
+    cluster
+}
+
+/// Adds the cluster of the gateways of another datacenter, and returns its name.
+fn add_datacenter(builder: &mut Builder<'_>, datacenter: &str) -> String {
+    let (name, settings) = (datacenter_sni(builder, datacenter), builder.settings());
+    let mut cluster = new_cluster(builder, &name, None);
+    if settings.flag("envoy_gateway_remote_tcp_enable_keepalive") {
+        let fields = ["keepalive_time", "keepalive_interval", "keepalive_probes"];
+        let fields = fields.map(|name| {
+            (
+                name,
+                settings.positive(&format!("envoy_gateway_remote_tcp_{name}")),
+            )
+        });
+        cluster["upstream_connection_options"] = json!({"tcp_keepalive": Value::from_iter(fields)});
+    }
+    builder.add_cluster(cluster, builder.mesh_gateways(datacenter));
+    name
+}
+
+/// Adds a cluster for a service of this datacenter, and for each of its subsets.
+fn add_service(builder: &mut Builder<'_>, service: &str) {
+    let resolver = builder.view.entry("service-resolver", service);
+    let subsets = resolver
+        .pairs("Subsets")
+        .map(|(name, subset)| (name.as_str(), subset));
+    for (subset, settings) in [("", &Value::Null)].into_iter().chain(subsets) {
+        let name = builder.sni(service, subset, builder.datacenter());
+        let mut cluster = new_cluster(builder, &name, resolver.duration("ConnectTimeout"));
+        // The gateway sees no requests that it could hash.
+        if route::hash_policies(resolver.field("LoadBalancer")).is_none() {
+            cluster::set_balancer(&mut cluster, resolver.field("LoadBalancer"));
+        }
+        let all = Selection::new(Source::Mesh, service, builder.datacenter());
+        builder.add_cluster(cluster, cluster::of_subset(all, settings, Network::Lan));
+    }
+}

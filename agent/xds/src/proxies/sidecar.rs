@@ -1,0 +1,236 @@
+//! A sidecar, and its listeners for connections to its own service.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use serde_json::{Value, json};
+
+use super::{transparent, upstreams};
+use crate::config::Builder;
+use crate::encode::Kind;
+use crate::fields::{Fields as _, extend, seconds};
+use crate::parts::inbound::Inbound;
+use crate::parts::listener::{self, CONNECTION_MANAGER, Direction};
+use crate::parts::rbac::{Intentions, Layer};
+use crate::parts::tls::OWN_CERTIFICATE;
+use crate::parts::{Protocol, cluster, custom, extension, route, single_address, socket_address};
+
+const PUBLIC_LISTENER: &str = "public_listener";
+const LOCAL_APP: &str = "local_app";
+
+pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
+    let leaf = builder.add_leaf(OWN_CERTIFICATE, builder.identity(), Vec::new());
+    let protocol = Protocol::parse(builder.settings().text("protocol"));
+    let extensions = builder.proxy.list("EnvoyExtensions");
+    let intentions = builder.intentions(builder.identity(), extensions);
+    add_local_app(builder, protocol);
+    match builder.settings().given("envoy_public_listener_json") {
+        Some(_) => add_custom_public_listener(builder, protocol, &intentions),
+        None => add_public_listener(builder, protocol, &intentions),
+    }
+    let paths = builder.proxy.field("Expose").list("Paths");
+    for path in paths.iter().chain(&builder.agent.exposed_checks) {
+        add_exposed_path(builder, path);
+    }
+    for upstream in builder.proxy.list("Upstreams") {
+        upstreams::add(builder, upstream);
+    }
+    if is_transparent(builder) {
+        transparent::add(builder);
+    }
+    leaf
+}
+
+fn is_transparent(builder: &Builder<'_>) -> bool {
+    builder.proxy.text("Mode") == "transparent"
+}
+
+fn public_host<'a>(builder: &Builder<'a>) -> &'a str {
+    let host = builder.settings().given("bind_address");
+    host.map_or_else(
+        || builder.bind_host(&builder.service.address),
+        listener::exact_host,
+    )
+}
+
+/// A cluster for a port of the application.
+fn local_cluster(
+    builder: &Builder<'_>,
+    name: &str,
+    port: Option<u32>,
+    protocol: Protocol,
+) -> Value {
+    let proxy = builder.proxy;
+    let timeout = builder.settings().millis("local_connect_timeout_ms");
+    let mut cluster = cluster::new(name, timeout, protocol);
+    let host = proxy.given("LocalServiceAddress").unwrap_or("127.0.0.1");
+    let address = match (port, proxy.given("LocalServiceSocketPath")) {
+        (None, Some(path)) => json!({"pipe": {"path": path}}),
+        (port, _) => socket_address(host, port.or(proxy.number("LocalServicePort")).unwrap_or(0)),
+    };
+    cluster::set_address(&mut cluster, address);
+    cluster
+}
+
+fn add_local_app(builder: &mut Builder<'_>, protocol: Protocol) {
+    let (settings, key) = (builder.settings(), "envoy_local_cluster_json");
+    let cluster = match settings.given(key) {
+        Some(_) => custom::resource(builder.view, settings, key, Kind::Cluster),
+        None => {
+            let mut cluster = local_cluster(builder, LOCAL_APP, None, protocol);
+            // Envoy's own limit of 1,024 would apply before a higher one of the listener.
+            if let Some(most) = settings.positive("max_inbound_connections") {
+                cluster["circuit_breakers"] = json!({"thresholds": [{"max_connections": most}]});
+            }
+            Some(cluster)
+        }
+    };
+    if let Some(cluster) = cluster {
+        builder.add(Kind::Cluster, cluster);
+    }
+}
+
+fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions: &Intentions<'_>) {
+    let settings = builder.settings();
+    let timeout = settings.millis("local_request_timeout_ms");
+    let mut chain = builder.inbound_chain(Inbound {
+        stat_prefix: PUBLIC_LISTENER,
+        routes: PUBLIC_LISTENER,
+        cluster: LOCAL_APP,
+        certificate: OWN_CERTIFICATE,
+        protocol,
+        intentions,
+        options: json!({
+            "timeout": timeout.filter(|_| protocol.is_http()).map(seconds),
+            "idle_timeout": settings.millis("local_idle_timeout_ms").map(seconds),
+        }),
+    });
+    if let Some(most) = settings.positive("max_inbound_connections") {
+        let fields = json!({"stat_prefix": "inbound_connection_limit", "max_connections": most});
+        let message = "filters.network.connection_limit.v3.ConnectionLimit";
+        let limit = extension("envoy.filters.network.connection_limit", message, fields);
+        prepend_filter(&mut chain, limit);
+    }
+    let permissive = permissive_chain(builder);
+    let filters = permissive
+        .is_some()
+        .then(|| [listener::original_destination()]);
+    let port = settings.positive("bind_port");
+    let address = (
+        public_host(builder),
+        port.unwrap_or(builder.service.port.into()),
+    );
+    let chains = [chain].into_iter().chain(permissive).collect();
+    let mut listener = builder.listener(PUBLIC_LISTENER, address, Direction::Inbound, chains);
+    extend(&mut listener, json!({"listener_filters": filters}));
+    listener::balance(&mut listener, settings.text("balance_inbound_connections"));
+    builder.add_inbound_listener(listener);
+}
+
+/// With `MutualTLSMode = "permissive"`, connections to the application's own port pass without TLS and intentions.
+fn permissive_chain(builder: &Builder<'_>) -> Option<Value> {
+    let port = builder.proxy.positive("LocalServicePort")?;
+    (is_transparent(builder) && builder.proxy.text("MutualTLSMode") == "permissive").then(|| {
+        let filter = builder.tcp_proxy("permissive_public_listener", LOCAL_APP, Value::Null);
+        json!({"filter_chain_match": {"destination_port": port}, "filters": [filter]})
+    })
+}
+
+/// Adds the listener of `envoy_public_listener_json`. Each of its filter chains gets mutual TLS and the intentions.
+fn add_custom_public_listener(
+    builder: &mut Builder<'_>,
+    protocol: Protocol,
+    intentions: &Intentions<'_>,
+) {
+    let (settings, key) = (builder.settings(), "envoy_public_listener_json");
+    let Some(custom) = custom::resource(builder.view, settings, key, Kind::Listener) else {
+        return;
+    };
+    let guard = |chain: &mut Value, layer: Layer| {
+        chain["transport_socket"] = builder.incoming_tls(OWN_CERTIFICATE, protocol);
+        let mut filters = chain["filters"].as_array_mut().into_iter().flatten();
+        // With filters of its own for upgrades, a connection manager would bypass the one that is added here.
+        let manager = filters.find(|filter| {
+            let config = filter.field("typed_config");
+            let mut upgrades = config.list("upgrade_configs").iter();
+            filter.text("name") == CONNECTION_MANAGER
+                && config.text("@type").ends_with(".HttpConnectionManager")
+                && upgrades.all(|upgrade| upgrade.list("filters").is_empty())
+        });
+        match manager.filter(|_| protocol.is_http()) {
+            Some(manager) => {
+                builder.guard_requests(&mut manager["typed_config"], intentions.rules(layer))
+            }
+            None => prepend_filter(chain, builder.connection_filter(intentions)),
+        }
+    };
+    let [listener, fallback] = [Layer::Requests, Layer::Connections].map(|layer| {
+        let mut listener = custom.clone();
+        let chains = listener["filter_chains"]
+            .as_array_mut()
+            .into_iter()
+            .flatten();
+        chains.for_each(|chain| guard(chain, layer));
+        if let Some(chain) = listener.get_mut("default_filter_chain") {
+            guard(chain, layer);
+        }
+        listener
+    });
+    builder.add_with_intentions(Kind::Listener, listener, fallback);
+}
+
+fn prepend_filter(chain: &mut Value, filter: Value) {
+    let filters = [filter]
+        .into_iter()
+        .chain(chain.list("filters").iter().cloned());
+    chain["filters"] = filters.collect();
+}
+
+/// Adds a listener that passes one path to the application, without TLS and intentions.
+fn add_exposed_path(builder: &mut Builder<'_>, path: &Value) {
+    let ports = path
+        .positive("ListenerPort")
+        .zip(path.positive("LocalPathPort"));
+    let Some((port, local_port)) = ports else {
+        let path = path.text("Path");
+        return builder.view.warn(format!(
+            "the path {path:?} is not exposed: set its ListenerPort and LocalPathPort"
+        ));
+    };
+    let (protocol, cluster) = match Protocol::parse(path.text("Protocol")).is_http2() {
+        true => (
+            Protocol::Http2,
+            format!("exposed_cluster_{local_port}_http2"),
+        ),
+        false => (Protocol::Http, format!("exposed_cluster_{local_port}")),
+    };
+    builder.add(
+        Kind::Cluster,
+        local_cluster(builder, &cluster, Some(local_port), protocol),
+    );
+
+    let letters = path
+        .text("Path")
+        .replace(|letter: char| !letter.is_ascii_alphanumeric(), "");
+    let routes = format!("exposed_path_filter_{letters}_{port}");
+    let only_path = json!({"match": {"path": path.text("Path")}, "route": {"cluster": cluster}});
+    let host = route::virtual_host(&routes, &["*"], vec![only_path]);
+    builder.add(Kind::Route, builder.route_config(&routes, vec![host]));
+
+    let mut chain = json!({"filters": [builder.http_proxy(&routes, &routes, protocol)]});
+    if path.flag("ParsedFromCheck") {
+        // Only the agent may use the listener of a check.
+        let mut sources = vec![json!({"address_prefix": "127.0.0.0", "prefix_len": 8})];
+        let mut agents = vec![IpAddr::from(Ipv6Addr::LOCALHOST), builder.agent.address];
+        agents.dedup();
+        sources.extend(agents.into_iter().map(single_address));
+        chain["filter_chain_match"] = json!({"source_prefix_ranges": sources});
+    }
+    let (name, address) = (
+        format!("exposed_path_{letters}"),
+        (public_host(builder), port),
+    );
+    builder.add(
+        Kind::Listener,
+        builder.listener(&name, address, Direction::Inbound, vec![chain]),
+    );
+}

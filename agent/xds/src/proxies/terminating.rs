@@ -1,0 +1,164 @@
+//! A terminating gateway: it has the identities of services outside the mesh, and enforces their intentions.
+
+use serde_json::{Value, json};
+
+use crate::config::Builder;
+use crate::encode::Kind;
+use crate::fields::{Fields as _, extend, seconds};
+use crate::instances::{Network, Selection, Source};
+use crate::parts::inbound::Inbound;
+use crate::parts::listener::{self, Direction};
+use crate::parts::{Protocol, cluster, route, socket_address, tls};
+use agent_state::entries::central_config;
+use agent_state::entries::gateways::{GatewayService, TERMINATING};
+use agent_state::entries::intentions::ANY;
+
+pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
+    let entry = builder.view.entry(TERMINATING, builder.identity());
+    let mut chains = Vec::new();
+    for linked in builder.view.gateway_services(builder.identity()) {
+        if linked.kind == TERMINATING {
+            chains.extend(add_service(builder, entry, linked));
+        }
+    }
+    for address in builder.bind_addresses() {
+        let socket = (address.host, address.port);
+        let mut listener =
+            builder.listener(address.name, socket, Direction::Inbound, chains.clone());
+        listener["listener_filters"] = json!([listener::tls_inspector()]);
+        builder.add_inbound_listener(listener);
+    }
+    Some(())
+}
+
+/// Adds the clusters of a linked service, and returns a filter chain for each.
+fn add_service(builder: &mut Builder<'_>, entry: &Value, linked: &GatewayService) -> Vec<Value> {
+    let (view, service) = (builder.view, linked.service.as_str());
+    if let Some(problem) = tls_problem(&linked.ca_file, &linked.sni) {
+        view.warn(format!("the service {service:?} {problem}"));
+        if linked.ca_file.is_empty() {
+            return Vec::new();
+        }
+    }
+    let certificate = format!("connect_leaf~{service}");
+    let leaf = builder.add_leaf(&certificate, service, Vec::new());
+    let central = central_config::merged(service, &Value::Null, view);
+    let protocol = Protocol::parse(central.object("Config").text("protocol"));
+    let intentions = builder.intentions(service, central.list("EnvoyExtensions"));
+    let resolver = view.entry("service-resolver", service);
+    if leaf.is_none() {
+        return Vec::new();
+    }
+    let name = if linked.from_wildcard { ANY } else { service };
+    let listed = entry
+        .list("Services")
+        .iter()
+        .find(|one| one.text("Name") == name);
+    let keeps_host = listed.is_some_and(|listed| listed.flag("DisableAutoHostRewrite"));
+    let destination = view.entry("service-defaults", service).field("Destination");
+    let options = protocol.is_http().then(|| {
+        json!({
+            "auto_host_rewrite": (!keeps_host && destination.is_null()).then_some(true),
+            "timeout": resolver.duration("RequestTimeout").map(seconds),
+            "hash_policy": route::hash_policies(resolver.field("LoadBalancer")),
+        })
+    });
+    let stat_prefix = format!(
+        "upstream.{service}.default.default.{}",
+        builder.datacenter()
+    );
+    let clusters = add_clusters(builder, linked, resolver, destination, protocol);
+    let chain = |name: String| {
+        let mut chain = builder.inbound_chain(Inbound {
+            stat_prefix: &stat_prefix,
+            routes: &name,
+            cluster: &name,
+            certificate: &certificate,
+            protocol,
+            intentions: &intentions,
+            options: options.clone().unwrap_or_default(),
+        });
+        chain["filter_chain_match"] = json!({"server_names": [name]});
+        chain
+    };
+    clusters.into_iter().map(chain).collect()
+}
+
+/// Adds a cluster for each address of a destination, or for the service and each of its subsets. Returns their names.
+fn add_clusters(
+    builder: &mut Builder<'_>,
+    linked: &GatewayService,
+    resolver: &Value,
+    destination: &Value,
+    protocol: Protocol,
+) -> Vec<String> {
+    let (service, datacenter) = (&linked.service, builder.datacenter());
+    let own_timeout = builder.settings().millis("connect_timeout_ms");
+    let timeout = resolver.duration("ConnectTimeout").or(own_timeout);
+    let more = json!({"transport_socket": onward_tls(linked), "outlier_detection": {}});
+    let new = |name: &str| {
+        let mut cluster = cluster::new(name, timeout, protocol);
+        cluster::set_balancer(&mut cluster, resolver.field("LoadBalancer"));
+        extend(&mut cluster, more.clone());
+        cluster
+    };
+    let mut names = Vec::new();
+    for address in destination.texts("Addresses") {
+        let name = builder.destination_sni(service, address);
+        if !builder.has_cluster(&name) {
+            let (mut cluster, port) = (new(&name), destination.number("Port").unwrap_or(0));
+            cluster::set_address(&mut cluster, socket_address(address, port));
+            builder.add(Kind::Cluster, cluster);
+            names.push(name);
+        }
+    }
+    if destination.is_null() {
+        let subsets = resolver
+            .pairs("Subsets")
+            .map(|(name, subset)| (name.as_str(), subset));
+        for (subset, settings) in [("", &Value::Null)].into_iter().chain(subsets) {
+            let name = builder.sni(service, subset, datacenter);
+            if !builder.has_cluster(&name) {
+                let all = Selection::new(Source::Service, service, datacenter);
+                builder.add_cluster(new(&name), cluster::of_subset(all, settings, Network::Lan));
+                names.push(name);
+            }
+        }
+    }
+    names
+}
+
+/// What is wrong with the `CAFile` and `SNI` of a service, if only one of them is set.
+pub(crate) fn tls_problem(ca_file: &str, sni: &str) -> Option<&'static str> {
+    match (ca_file, sni) {
+        ("", "") => None,
+        ("", _) => Some("is not served, because it has SNI but would not get TLS: set CAFile, too"),
+        (_, "") => {
+            Some("may show any certificate of its CA: set SNI to the name that it must have")
+        }
+        _ => None,
+    }
+}
+
+/// TLS from the gateway to a service, with files on the gateway's machine; `None` without `CAFile`.
+fn onward_tls(linked: &GatewayService) -> Option<Value> {
+    if linked.ca_file.is_empty() {
+        return None;
+    }
+    let name = Some(&linked.sni).filter(|sni| !sni.is_empty());
+    let names = name.map(|name| {
+        ["DNS", "URI", "IP_ADDRESS"]
+            .map(|kind| json!({"san_type": kind, "matcher": {"exact": name}}))
+    });
+    let own = (!linked.cert_file.is_empty()).then(|| {
+        json!([{"certificate_chain": {"filename": linked.cert_file}, "private_key": {"filename": linked.key_file}}])
+    });
+    let common = json!({
+        "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
+        "tls_certificates": own,
+        "validation_context": {"trusted_ca": {"filename": linked.ca_file}, "match_typed_subject_alt_names": names},
+    });
+    Some(tls::upstream(
+        json!({"common_tls_context": common, "sni": name}),
+    ))
+}

@@ -1,0 +1,286 @@
+//! The outbound listener of a transparent proxy, to which iptables redirects all connections of the application.
+//!
+//! Its upstreams are the services that intentions let it connect to. The address that the application has dialed selects one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde_json::{Value, json};
+
+use super::upstreams::id_of;
+use crate::assignment::Assignment;
+use crate::chain::Chain;
+use crate::config::{Builder, merged};
+use crate::encode::Kind;
+use crate::facts::Need;
+use crate::fields::{Fields as _, extend};
+use crate::instances::{Network, Selection, Source};
+use crate::parts::listener::{self, Direction};
+use crate::parts::{Protocol, cluster, route, single_address};
+use agent_state::entries::intentions::{ANY, is_local};
+use agent_state::{ServiceGroup, topology};
+
+const PORT: u32 = 15001;
+const ORIGINAL_DESTINATION: &str = "original-destination";
+
+/// The filter chains of the listener.
+#[derive(Default)]
+struct Chains {
+    /// Filters for addresses of the mesh, on any port.
+    by_address: Vec<(Vec<IpAddr>, Value)>,
+    /// Envoy rejects a listener in which two chains match the same connections, so the first one keeps an address.
+    taken: BTreeSet<IpAddr>,
+    /// Filters for TCP destinations outside the mesh, by port and address.
+    tcp_destinations: BTreeMap<(u32, String), Value>,
+    /// The protocol of HTTP destinations on each port, and their clusters by host.
+    http_destinations: BTreeMap<u32, (Protocol, BTreeMap<String, String>)>,
+}
+
+pub(super) fn add(builder: &mut Builder<'_>) {
+    let upstreams = upstreams(builder);
+    if !builder.view.is_complete() {
+        return;
+    }
+    let mut chains = Chains::default();
+    for upstream in &upstreams {
+        let defaults = builder
+            .view
+            .entry("service-defaults", upstream.text("DestinationName"));
+        if defaults.field("Destination").is_object() {
+            add_destination(
+                builder,
+                upstream,
+                defaults.field("Destination"),
+                &mut chains,
+            );
+        } else if let Some(chain) = builder.chain_of(upstream) {
+            add_service(builder, upstream, chain, &mut chains);
+        }
+    }
+    let is_open = !builder
+        .mesh
+        .field("TransparentProxy")
+        .flag("MeshDestinationsOnly");
+    let default_chain = is_open.then(|| {
+        let mut cluster = cluster::new(ORIGINAL_DESTINATION, None, Protocol::Tcp);
+        cluster::set_original_destination(&mut cluster);
+        builder.add(Kind::Cluster, cluster);
+        let stat_prefix = format!("upstream.{ORIGINAL_DESTINATION}");
+        json!({"filters": [builder.tcp_proxy(&stat_prefix, ORIGINAL_DESTINATION, Value::Null)]})
+    });
+    let port = builder
+        .proxy
+        .field("TransparentProxy")
+        .positive("OutboundListenerPort");
+    let filters = [listener::original_destination()]
+        .into_iter()
+        .chain(chains.tls_inspector());
+    let filters: Vec<Value> = filters.collect();
+    let (address, chains) = (("127.0.0.1", port.unwrap_or(PORT)), chains.finish(builder));
+    let mut listener = builder.listener("outbound_listener", address, Direction::Outbound, chains);
+    if listener["filter_chains"] == json!([{"filters": []}]) && is_open {
+        listener["filter_chains"] = json!([]);
+    }
+    extend(
+        &mut listener,
+        json!({"listener_filters": filters, "default_filter_chain": default_chain}),
+    );
+    builder.add(Kind::Listener, listener);
+}
+
+/// The upstreams by intentions, with their settings from the registration and from central configuration.
+fn upstreams(builder: &Builder<'_>) -> Vec<Value> {
+    let (view, source) = (builder.view, builder.identity());
+    let entries = view.entries(Need::IntentionsFrom(source.to_owned()));
+    let mut allowed = BTreeMap::new();
+    for entry in entries.unwrap_or_default() {
+        for one in entry
+            .list("Sources")
+            .iter()
+            .filter(|one| one.as_object().is_some_and(is_local))
+        {
+            allowed.insert(
+                (entry.text("Name"), one.text("Name")),
+                one.text("Action") != "deny",
+            );
+        }
+    }
+    let is_allowed = |name: &&String| {
+        let by_precedence = [(&***name, source), (name, ANY), (ANY, source), (ANY, ANY)];
+        let deciding = by_precedence.iter().find_map(|key| allowed.get(key));
+        deciding.copied().unwrap_or(builder.agent.allows_by_default)
+    };
+    let mut proxy = topology::proxy(builder.service);
+    let registered: BTreeMap<String, &Value> = (proxy.list("Upstreams").iter())
+        .filter(|upstream| upstream.given("DestinationPeer").is_none())
+        .map(|upstream| (id_of(upstream, builder.datacenter()), upstream))
+        .collect();
+    let upstream = |name: &String| match registered.get(name) {
+        Some(registered) => Value::clone(registered),
+        None => json!({"DestinationName": name}),
+    };
+    let names = view.services(ServiceGroup::Mesh, builder.datacenter());
+    let names = names.unwrap_or_default().iter().filter(is_allowed);
+    let upstreams: Vec<Value> = names.map(upstream).collect();
+    let count = upstreams.len();
+    extend(&mut proxy, json!({"Upstreams": upstreams}));
+    let proxy = merged(builder.service, &proxy, builder.agent, view);
+    // The merge appends upstreams that only entries name.
+    proxy
+        .list("Upstreams")
+        .iter()
+        .take(count)
+        .cloned()
+        .collect()
+}
+
+fn add_service(builder: &mut Builder<'_>, upstream: &Value, chain: &Chain, chains: &mut Chains) {
+    let (service, datacenter) = (&chain.service_name, builder.datacenter());
+    let own = builder
+        .view
+        .instances(&Selection::new(Source::Mesh, service, datacenter));
+    let cluster_ips = own
+        .into_iter()
+        .flat_map(|own| &own.shape.virtual_ips)
+        .copied();
+    let addresses = chains.take(chain.virtual_ips().chain(cluster_ips));
+    if !addresses.is_empty() {
+        builder.add_clusters(chain, upstream.object("Config"));
+        let filter = builder.chain_filter(service, chain);
+        chains.by_address.push((addresses, filter));
+    }
+    let targets = chain
+        .resolvers()
+        .flat_map(|resolver| chain.targets_of(resolver));
+    for target in targets.filter(|target| target.text("Datacenter") == datacenter) {
+        let service = target.text("Service");
+        let found = builder.view.instances(&Selection {
+            is_dialed_directly: target.field("TransparentProxy").flag("DialedDirectly"),
+            ..Selection::new(Source::Mesh, service, datacenter)
+        });
+        let addresses = chains.take(
+            found
+                .into_iter()
+                .flat_map(|found| &found.shape.direct_ips)
+                .copied(),
+        );
+        if addresses.is_empty() {
+            continue;
+        }
+        let sni = builder.sni(service, "", datacenter);
+        let name = format!("passthrough~{sni}");
+        let mut cluster = cluster::new(&name, target.duration("ConnectTimeout"), Protocol::Tcp);
+        cluster::set_original_destination(&mut cluster);
+        cluster["transport_socket"] = builder.outgoing_tls(&sni, service, datacenter);
+        builder.add(Kind::Cluster, cluster);
+        let stat_prefix = format!("upstream.{service}.default.default.{datacenter}");
+        chains.by_address.push((
+            addresses,
+            builder.tcp_proxy(&stat_prefix, &name, Value::Null),
+        ));
+    }
+}
+
+/// Adds a destination outside the mesh, which terminating gateways lead to.
+fn add_destination(
+    builder: &mut Builder<'_>,
+    upstream: &Value,
+    destination: &Value,
+    chains: &mut Chains,
+) {
+    let (service, settings) = (upstream.text("DestinationName"), upstream.object("Config"));
+    let (datacenter, port) = (
+        builder.datacenter(),
+        destination.number("Port").unwrap_or(0),
+    );
+    let protocol = Protocol::parse(settings.text("protocol"));
+    for address in destination.texts("Addresses") {
+        let name = builder.destination_sni(service, address);
+        let mut cluster = cluster::new(&name, settings.millis("connect_timeout_ms"), protocol);
+        cluster::set_limits(&mut cluster, settings);
+        cluster["transport_socket"] = builder.outgoing_tls(&name, service, datacenter);
+        let gateways = Selection::new(Source::Mesh, service, datacenter);
+        builder.add_cluster(cluster, Assignment::of(gateways, Network::Lan));
+        let address = address.to_lowercase();
+        if protocol.is_http() {
+            let (_, hosts) = chains
+                .http_destinations
+                .entry(port)
+                .or_insert((protocol, BTreeMap::new()));
+            hosts.entry(address).or_insert(name);
+        } else {
+            let filter = builder.tcp_proxy(&format!("upstream.{name}"), &name, Value::Null);
+            chains
+                .tcp_destinations
+                .entry((port, address))
+                .or_insert(filter);
+        }
+    }
+}
+
+impl Chains {
+    /// Those of the addresses that no other chain has.
+    fn take(&mut self, addresses: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
+        addresses
+            .filter(|address| self.taken.insert(*address))
+            .collect()
+    }
+
+    /// The filter that finds destinations by their server name. It waits for the client to speak, so it runs only on their
+    /// ports.
+    fn tls_inspector(&self) -> Option<Value> {
+        let named = self.tcp_destinations.keys();
+        let named = named.filter(|(_, address)| address.parse::<IpAddr>().is_err());
+        let ports: BTreeSet<u32> = named.map(|(port, _)| *port).collect();
+        let rule = |port: &u32| json!({"destination_port_range": {"start": port, "end": port + 1}});
+        let is_needed = match ports.iter().map(rule).collect::<Vec<_>>().as_slice() {
+            [] => return None,
+            [one] => one.clone(),
+            several => json!({"or_match": {"rules": several}}),
+        };
+        let mut inspector = listener::tls_inspector();
+        inspector["filter_disabled"] = json!({"not_match": is_needed});
+        Some(inspector)
+    }
+
+    fn finish(self, builder: &mut Builder<'_>) -> Vec<Value> {
+        let chain = |matcher: Value, filter: &Value| json!({"filter_chain_match": matcher, "filters": [filter]});
+        let mut all = Vec::new();
+        // Envoy matches the port first and does not backtrack, so the mesh's addresses are repeated for each port.
+        let ports = self.tcp_destinations.keys().map(|(port, _)| port);
+        let ports: BTreeSet<&u32> = ports.chain(self.http_destinations.keys()).collect();
+        for port in [None].into_iter().chain(ports.into_iter().map(Some)) {
+            for (addresses, filter) in &self.by_address {
+                let ranges: Vec<Value> = addresses.iter().copied().map(single_address).collect();
+                all.push(chain(
+                    json!({"destination_port": port, "prefix_ranges": ranges}),
+                    filter,
+                ));
+            }
+        }
+        for ((port, address), filter) in &self.tcp_destinations {
+            let matcher = match address.parse() {
+                Ok(ip) if self.taken.contains(&ip) => continue,
+                Ok(ip) => json!({"destination_port": port, "prefix_ranges": [single_address(ip)]}),
+                Err(_) => json!({"destination_port": port, "server_names": [address]}),
+            };
+            all.push(chain(matcher, filter));
+        }
+        for (port, (protocol, clusters)) in &self.http_destinations {
+            let name = builder.destination_sni("~http", &port.to_string());
+            let host = |(address, cluster): (&String, &String)| {
+                let domains = [address.clone(), format!("{address}:{port}")];
+                route::virtual_host(cluster, &domains, vec![route::to_cluster(cluster)])
+            };
+            let mut hosts: Vec<Value> = clusters.iter().map(host).collect();
+            if builder.has_cluster(ORIGINAL_DESTINATION) {
+                let others = vec![route::to_cluster(ORIGINAL_DESTINATION)];
+                hosts.push(route::virtual_host(ORIGINAL_DESTINATION, &["*"], others));
+            }
+            builder.add(Kind::Route, builder.route_config(&name, hosts));
+            let filter = builder.http_proxy(&format!("upstream.{name}"), &name, *protocol);
+            all.push(chain(json!({"destination_port": port}), &filter));
+        }
+        all
+    }
+}

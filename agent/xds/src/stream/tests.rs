@@ -1,0 +1,296 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::*;
+use crate::discovery::ErrorDetail;
+use Kind::{Cluster, Endpoints, Listener, Route};
+
+/// A stream with the proxy's side of it.
+#[derive(Default)]
+struct Proxy {
+    stream: Stream,
+    nonces: BTreeMap<Kind, String>,
+}
+
+fn resource(kind: Kind, name: &str, content: &str) -> Resource {
+    Resource::from_bytes(kind, name, content.into())
+}
+
+/// A listener and a route with this content, and a cluster with its endpoints.
+fn config(cluster: &str, content: &str) -> Vec<Resource> {
+    let of_cluster = [Cluster, Endpoints].map(|kind| resource(kind, cluster, ""));
+    let others = [resource(Listener, "l", ""), resource(Route, "r", content)];
+    of_cluster.into_iter().chain(others).collect()
+}
+
+fn request(kind: Kind) -> DeltaDiscoveryRequest {
+    DeltaDiscoveryRequest {
+        type_url: kind.type_url().to_owned(),
+        ..DeltaDiscoveryRequest::default()
+    }
+}
+
+impl Proxy {
+    /// A proxy that runs `config("a", "1")`.
+    fn running() -> Self {
+        let mut proxy = Self::default();
+        proxy.configure(config("a", "1"));
+        for (kind, names) in [
+            (Cluster, &[][..]),
+            (Endpoints, &["a"]),
+            (Listener, &[]),
+            (Route, &["r"]),
+        ] {
+            proxy.subscribe(kind, names);
+            assert_eq!(proxy.sent().len(), 1);
+            proxy.ack(kind);
+        }
+        proxy
+    }
+
+    fn configure(&mut self, resources: Vec<Resource>) {
+        self.stream.configure(resources.into_iter().map(Arc::new));
+    }
+
+    fn subscribe(&mut self, kind: Kind, names: &[&str]) {
+        let resource_names_subscribe = names.iter().map(|name| name.to_string()).collect();
+        self.stream
+            .receive(DeltaDiscoveryRequest {
+                resource_names_subscribe,
+                ..request(kind)
+            })
+            .unwrap();
+    }
+
+    fn reply(&mut self, kind: Kind, error_detail: Option<ErrorDetail>) -> Option<Rejection> {
+        let response_nonce = self.nonces.remove(&kind).unwrap();
+        self.stream
+            .receive(DeltaDiscoveryRequest {
+                response_nonce,
+                error_detail,
+                ..request(kind)
+            })
+            .unwrap()
+    }
+
+    fn ack(&mut self, kind: Kind) {
+        assert_eq!(self.reply(kind, None), None);
+    }
+
+    fn nack(&mut self, kind: Kind) -> Option<Rejection> {
+        self.reply(
+            kind,
+            Some(ErrorDetail {
+                message: "no".to_owned(),
+            }),
+        )
+    }
+
+    /// The responses that are due, each as its type, the names with their content, and the removed names.
+    fn sent(&mut self) -> Vec<String> {
+        let mut all = Vec::new();
+        while let Some(response) = self.stream.next_response() {
+            let kind = Kind::of(&response.type_url).unwrap();
+            self.nonces.insert(kind, response.nonce);
+            let content = |one: &discovery::Resource| {
+                String::from_utf8(one.resource.clone().unwrap().value.into()).unwrap()
+            };
+            let names = response
+                .resources
+                .iter()
+                .map(|one| format!(" {}{}", one.name, content(one)));
+            let removed = response
+                .removed_resources
+                .iter()
+                .map(|name| format!(" -{name}"));
+            all.push(format!(
+                "{kind:?}{}",
+                names.chain(removed).collect::<String>()
+            ));
+        }
+        all
+    }
+
+    #[track_caller]
+    fn gets(&mut self, expected: &[&str]) {
+        assert_eq!(self.sent(), expected);
+    }
+}
+
+#[test]
+fn nothing_is_sent_before_the_configuration_and_then_even_an_empty_one() {
+    let mut proxy = Proxy::default();
+    proxy.subscribe(Cluster, &[]);
+    proxy.subscribe(Listener, &["*"]);
+    proxy.gets(&[]);
+    proxy.configure(Vec::new());
+    proxy.gets(&["Cluster"]);
+    proxy.ack(Cluster);
+    proxy.gets(&["Listener"]);
+}
+
+#[test]
+fn a_route_moves_after_its_new_cluster_is_ready_and_before_the_old_one_goes() {
+    let mut proxy = Proxy::running();
+    proxy.configure(config("b", "2"));
+    proxy.gets(&["Cluster b"]);
+    proxy.subscribe(Endpoints, &["b"]);
+    proxy.gets(&["Endpoints b"]);
+    proxy.ack(Cluster);
+    proxy.gets(&["Route r2"]);
+    proxy.ack(Route);
+    proxy.gets(&["Cluster -a"]);
+}
+
+#[test]
+fn intentions_do_not_wait_for_clusters() {
+    let mut proxy = Proxy::running();
+    let mut new = config("b", "2");
+    new[3].has_intentions = true;
+    proxy.configure(new);
+    proxy.gets(&["Cluster b", "Route r2"]);
+}
+
+#[test]
+fn changed_clusters_and_listeners_get_their_endpoints_and_routes_again() {
+    let mut proxy = Proxy::running();
+    proxy.stream.update(Arc::new(resource(Cluster, "a", "2")));
+    proxy.stream.update(Arc::new(resource(Listener, "l", "2")));
+    proxy.gets(&["Cluster a2", "Endpoints a"]);
+    proxy.ack(Cluster);
+    proxy.gets(&["Listener l2", "Route r1"]);
+}
+
+#[test]
+fn a_slow_proxy_skips_versions() {
+    let mut proxy = Proxy::running();
+    let mut sent = Vec::new();
+    for content in ["1", "2", "3"] {
+        proxy
+            .stream
+            .update(Arc::new(resource(Endpoints, "a", content)));
+        sent.extend(proxy.sent());
+    }
+    proxy.ack(Endpoints);
+    sent.extend(proxy.sent());
+    assert_eq!(sent, ["Endpoints a1", "Endpoints a3"]);
+}
+
+#[test]
+fn a_rejected_cluster_holds_up_nothing_else_and_is_sent_again_only_when_it_changes() {
+    let mut proxy = Proxy::running();
+    let mut new = config("a", "2");
+    new.extend([resource(Cluster, "bad", "1"), resource(Cluster, "good", "")]);
+    proxy.configure(new);
+    proxy.gets(&["Cluster bad1 good"]);
+    assert_eq!(proxy.nack(Cluster), None);
+    proxy.gets(&["Cluster bad1"]);
+    assert_eq!(&*proxy.nack(Cluster).unwrap().name, "bad");
+    proxy.gets(&["Cluster good"]);
+    proxy.ack(Cluster);
+    proxy.gets(&["Route r2"]);
+    proxy.stream.update(Arc::new(resource(Cluster, "bad", "2")));
+    proxy.gets(&["Cluster bad2"]);
+}
+
+#[test]
+fn a_rejected_resource_is_replaced_by_its_fallback_once() {
+    let mut proxy = Proxy::running();
+    let fallback = Some(Arc::new(resource(Route, "r", "-safe")));
+    proxy.stream.update(Arc::new(Resource {
+        fallback,
+        ..resource(Route, "r", "2")
+    }));
+    proxy.gets(&["Route r2"]);
+    assert!(proxy.nack(Route).unwrap().has_fallback);
+    proxy.gets(&["Route r-safe"]);
+    assert!(!proxy.nack(Route).unwrap().has_fallback);
+    proxy.gets(&[]);
+}
+
+#[test]
+fn the_cluster_of_a_route_stays_while_its_replacement_is_rejected() {
+    let mut proxy = Proxy::running();
+    proxy.configure(config("b", "2"));
+    proxy.gets(&["Cluster b"]);
+    proxy.ack(Cluster);
+    proxy.gets(&["Route r2"]);
+    proxy.nack(Route);
+    proxy.gets(&[]);
+}
+
+#[test]
+fn after_a_reconnect_only_differences_and_endpoints_are_sent() {
+    let mut proxy = Proxy::default();
+    let mut has = config("a", "1");
+    has.extend([
+        resource(Listener, "gone", ""),
+        resource(Endpoints, "remote", "known"),
+    ]);
+    for kind in [Route, Listener, Endpoints, Cluster] {
+        let versions = has.iter().filter(|one| one.kind == kind).map(on_the_wire);
+        let versions: BTreeMap<_, _> = versions.map(|one| (one.name, one.version)).collect();
+        let names = versions
+            .keys()
+            .filter(|_| matches!(kind, Route | Endpoints))
+            .cloned()
+            .collect();
+        let first = DeltaDiscoveryRequest {
+            resource_names_subscribe: names,
+            initial_resource_versions: versions,
+            ..request(kind)
+        };
+        proxy.stream.receive(first).unwrap();
+    }
+    let mut wanted = config("a", "1");
+    wanted.push(Resource {
+        is_placeholder: true,
+        ..resource(Endpoints, "remote", "")
+    });
+    proxy.configure(wanted);
+    proxy.gets(&["Cluster", "Endpoints a"]);
+    proxy.ack(Cluster);
+    proxy.gets(&["Listener -gone"]);
+}
+
+#[test]
+fn a_name_gets_updates_only_while_it_is_subscribed() {
+    let mut proxy = Proxy::running();
+    let resource_names_unsubscribe = vec!["a".to_owned()];
+    proxy
+        .stream
+        .receive(DeltaDiscoveryRequest {
+            resource_names_unsubscribe,
+            ..request(Endpoints)
+        })
+        .unwrap();
+    proxy.stream.update(Arc::new(resource(Endpoints, "a", "2")));
+    proxy.gets(&[]);
+    proxy.subscribe(Endpoints, &["a"]);
+    proxy.gets(&["Endpoints a2"]);
+}
+
+#[test]
+fn a_proxy_cannot_subscribe_to_unknown_names_without_limit() {
+    let resource_names_subscribe = (0..=OTHER_NAMES_MAX)
+        .map(|number| number.to_string())
+        .collect();
+    let request = DeltaDiscoveryRequest {
+        resource_names_subscribe,
+        ..request(Endpoints)
+    };
+    assert_eq!(Stream::default().receive(request), Err(TooManyNames));
+}
+
+#[test]
+fn a_rejected_listener_is_sent_again_on_request() {
+    let mut proxy = Proxy::running();
+    proxy
+        .stream
+        .update(Arc::new(resource(Listener, "busy", "")));
+    proxy.gets(&["Listener busy", "Route r1"]);
+    proxy.nack(Listener);
+    proxy.gets(&[]);
+    proxy.stream.retry_listeners();
+    proxy.gets(&["Listener busy"]);
+}

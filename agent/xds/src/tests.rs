@@ -1,0 +1,315 @@
+//! A small mesh that answers the needs of proxies, for the tests of this crate.
+
+mod endpoints;
+pub(crate) mod golden;
+mod intentions;
+mod settings;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use crate::fields::Fields as _;
+use crate::*;
+use agent_state::entries::chain::{self, EntryLookup};
+use agent_state::entries::gateways::{self, RegisteredService};
+use agent_state::{Check, CheckStatus, Mesh, Node, Service, ServiceGroup, ServiceHealth, entries};
+
+const TRUST_DOMAIN: &str = "td.consul";
+
+/// Config entries and instances, in the datacenter `dc1` and others.
+#[derive(Default)]
+pub(crate) struct World {
+    entries: Vec<Value>,
+    instances: Vec<ServiceHealth>,
+    pub(crate) denies_by_default: bool,
+    /// Needs that cannot be read.
+    pub(crate) unavailable: Vec<Need>,
+}
+
+/// What a proxy gets.
+pub(crate) struct Served {
+    /// As Envoy decodes them.
+    pub(crate) resources: BTreeMap<(Kind, String), Value>,
+    pub(crate) encoded: Vec<Arc<Resource>>,
+    pub(crate) warnings: BTreeSet<String>,
+}
+
+impl Facts for BTreeMap<Need, Fact> {
+    fn get(&self, need: &Need) -> Option<&Fact> {
+        BTreeMap::get(self, need)
+    }
+}
+
+/// The sidecar of a service, with these further fields in `Proxy`.
+pub(crate) fn sidecar(service: &str, mut proxy: Value) -> Service {
+    crate::fields::extend(
+        &mut proxy,
+        json!({"DestinationServiceName": service, "LocalServicePort": 8080}),
+    );
+    let mut sidecar = gateway("connect-proxy", &format!("{service}-sidecar-proxy"), proxy);
+    sidecar.mesh.as_mut().unwrap().destination = service.to_owned();
+    sidecar
+}
+
+/// A gateway of this kind, or a plain service if that is empty.
+pub(crate) fn gateway(kind: &str, name: &str, proxy: Value) -> Service {
+    let mesh = Mesh {
+        proxy: proxy.to_string(),
+        ..Mesh::default()
+    };
+    Service {
+        kind: kind.to_owned(),
+        id: name.to_owned(),
+        service: name.to_owned(),
+        address: "10.0.0.1".to_owned(),
+        port: 21000,
+        mesh: Some(Box::new(mesh)),
+        ..Service::default()
+    }
+}
+
+impl World {
+    /// Writes a config entry, which must be valid.
+    pub(crate) fn entry(&mut self, entry: Value) -> &mut Self {
+        let entry = entries::body(&entries::read(entry).unwrap());
+        self.entries
+            .retain(|old| (&old["Kind"], &old["Name"]) != (&entry["Kind"], &entry["Name"]));
+        self.entries.push(entry);
+        self
+    }
+
+    /// Makes `http` the protocol of all services.
+    pub(crate) fn http(&mut self) -> &mut Self {
+        self.entry(
+            json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}),
+        )
+    }
+
+    pub(crate) fn instance(
+        &mut self,
+        datacenter: &str,
+        address: &str,
+        service: Service,
+        status: CheckStatus,
+    ) -> &mut Self {
+        self.instances.push(ServiceHealth {
+            node: Arc::new(Node {
+                datacenter: datacenter.to_owned(),
+                ..Node::default()
+            }),
+            service: Arc::new(Service {
+                address: address.to_owned(),
+                ..service
+            }),
+            checks: vec![Arc::new(Check {
+                status,
+                ..Check::default()
+            })],
+        });
+        self
+    }
+
+    /// Reads what a proxy asks for, until its configuration is complete.
+    pub(crate) fn serve(&self, service: &Service) -> Served {
+        self.try_serve(service).expect("a configuration")
+    }
+
+    pub(crate) fn try_serve(&self, service: &Service) -> Option<Served> {
+        let agent = Agent {
+            datacenter: "dc1".to_owned(),
+            domains: vec!["consul".to_owned()],
+            address: [10, 0, 0, 9].into(),
+            allows_by_default: !self.denies_by_default,
+            uses_central_config: true,
+            exposed_checks: Vec::new(),
+        };
+        let (mut facts, encoder) = (BTreeMap::new(), Encoder::default());
+        loop {
+            let Built {
+                needs,
+                config,
+                warnings,
+            } = Config::build(service, &agent, &facts, &encoder);
+            let Some(config) = config else {
+                let before = facts.len();
+                facts.extend(
+                    needs
+                        .into_iter()
+                        .map(|need| (need.clone(), self.answer(&need))),
+                );
+                if facts.len() == before {
+                    return None;
+                }
+                continue;
+            };
+            let endpoints = config
+                .assignments
+                .iter()
+                .map(|(name, one)| one.resource(name, &facts));
+            let encoded: Vec<_> = config.resources.iter().cloned().chain(endpoints).collect();
+            let resources = encoded
+                .iter()
+                .map(|one| ((one.kind, one.name.to_string()), decoded(one)))
+                .collect();
+            return Some(Served {
+                resources,
+                encoded,
+                warnings,
+            });
+        }
+    }
+
+    fn answer(&self, need: &Need) -> Fact {
+        let intentions = || self.of_kind("service-intentions").into_iter();
+        match need {
+            _ if self.unavailable.contains(need) => Fact::Unavailable("cannot read it".to_owned()),
+            Need::Roots => Fact::Roots {
+                trust_domain: TRUST_DOMAIN.to_owned(),
+                certificates: "roots".to_owned(),
+            },
+            Need::Leaf { service, hosts } => Fact::Leaf {
+                certificate: format!("certificate of {service} for {hosts:?}"),
+                private_key: format!("key of {service}"),
+            },
+            Need::Entry { kind, name } => {
+                Fact::Entries(self.find(kind, name).into_iter().collect())
+            }
+            Need::Entries(kind) => Fact::Entries(self.of_kind(kind)),
+            Need::IntentionsTo(name) => Fact::Entries(
+                intentions()
+                    .filter(|one| ["*", name].contains(&one.text("Name")))
+                    .collect(),
+            ),
+            Need::IntentionsFrom(_) => Fact::Entries(intentions().collect()),
+            Need::Chain(request) => match chain::compile(request, TRUST_DOMAIN, self) {
+                Ok(chain) => {
+                    let at = self
+                        .names(ServiceGroup::Mesh, "dc1")
+                        .iter()
+                        .position(|name| *name == request.service);
+                    let virtual_ips = at
+                        .map(|at| format!("240.0.0.{}", at + 1))
+                        .into_iter()
+                        .collect();
+                    Fact::Chain(
+                        Chain::parse(&chain.show(virtual_ips, Vec::new()).to_string()).unwrap(),
+                    )
+                }
+                Err(why) => Fact::Unavailable(why),
+            },
+            Need::Instances(selection) => {
+                let name = Some(selection.name.clone());
+                let rows = self
+                    .in_datacenter(&selection.datacenter)
+                    .filter(|row| match selection.source {
+                        Source::Mesh | Source::PreparedQuery => row.service.mesh_target() == name,
+                        Source::Service | Source::MeshGateway => {
+                            row.service.service == selection.name
+                        }
+                    });
+                let rows: Vec<_> = rows.cloned().collect();
+                Fact::Instances(Instances::new(
+                    selection,
+                    &selection.name,
+                    &selection.datacenter,
+                    &rows,
+                ))
+            }
+            Need::GatewayServices(gateway) => {
+                let known = self.names(ServiceGroup::Mesh, "dc1").into_iter();
+                let known: Vec<_> = known
+                    .map(|name| RegisteredService {
+                        name,
+                        in_mesh: true,
+                        outside: false,
+                    })
+                    .collect();
+                Fact::GatewayServices(gateways::services_of(gateway, self, &known))
+            }
+            Need::Services { group, datacenter } => Fact::Names(self.names(*group, datacenter)),
+            Need::Datacenters => Fact::Names(vec!["dc1".to_owned(), "dc2".to_owned()]),
+        }
+    }
+
+    fn in_datacenter(&self, datacenter: &str) -> impl Iterator<Item = &ServiceHealth> {
+        self.instances
+            .iter()
+            .filter(move |row| row.node.datacenter == datacenter)
+    }
+
+    fn names(&self, group: ServiceGroup, datacenter: &str) -> Vec<String> {
+        let names = self
+            .in_datacenter(datacenter)
+            .filter_map(|row| match group {
+                ServiceGroup::Mesh => row.service.mesh_target(),
+                ServiceGroup::MeshGateways => {
+                    (row.service.kind == "mesh-gateway").then(|| row.service.service.clone())
+                }
+            });
+        let destinations = self
+            .entries
+            .iter()
+            .filter(|one| group == ServiceGroup::Mesh && one["Destination"].is_object());
+        let names: BTreeSet<_> = names
+            .chain(destinations.map(|one| one.text("Name").to_owned()))
+            .collect();
+        names.into_iter().collect()
+    }
+}
+
+impl EntryLookup for World {
+    fn find(&self, kind: &str, name: &str) -> Option<Value> {
+        self.of_kind(kind)
+            .into_iter()
+            .find(|entry| kind == "mesh" || entry["Name"] == name)
+    }
+
+    fn of_kind(&self, kind: &str) -> Vec<Value> {
+        self.entries
+            .iter()
+            .filter(|entry| entry["Kind"] == kind)
+            .cloned()
+            .collect()
+    }
+}
+
+impl Served {
+    /// The one resource whose name starts like this.
+    pub(crate) fn get(&self, kind: Kind, prefix: &str) -> &Value {
+        let names = self.names(kind);
+        let found: Vec<_> = names
+            .iter()
+            .filter(|name| name.starts_with(prefix))
+            .collect();
+        assert_eq!(
+            found.len(),
+            1,
+            "{prefix} in {names:?}, with {:?}",
+            self.warnings
+        );
+        &self.resources[&(kind, found[0].to_string())]
+    }
+
+    pub(crate) fn names(&self, kind: Kind) -> Vec<&str> {
+        self.resources
+            .keys()
+            .filter(|key| key.0 == kind)
+            .map(|key| &*key.1)
+            .collect()
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_warns(&self, part: &str) {
+        assert!(
+            self.warnings.iter().any(|one| one.contains(part)),
+            "{:?}",
+            self.warnings
+        );
+    }
+}
+
+pub(crate) fn decoded(resource: &Resource) -> Value {
+    resource.kind.decode(&resource.bytes).unwrap()
+}

@@ -1,0 +1,152 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::{Served, World, gateway, sidecar};
+use crate::fields::Fields as _;
+use crate::instances::Network;
+use crate::{Assignment, Fact, Kind, Need, Selection, Source};
+use agent_state::CheckStatus::{Critical, Passing, Warning};
+use agent_state::{ServiceAddress, Weights};
+
+/// Address, health and weight of the endpoints of `api`.
+fn endpoints(served: &Served) -> Vec<String> {
+    let (_, assignment) = served
+        .resources
+        .iter()
+        .find(|(key, _)| key.0 == Kind::Endpoints)
+        .unwrap();
+    let line = |one: &Value| {
+        let address = one["endpoint"]["address"]["socket_address"].text("address");
+        format!(
+            "{address} {} {}",
+            one.text("health_status"),
+            one["load_balancing_weight"]
+        )
+    };
+    assignment["endpoints"][0]
+        .list("lb_endpoints")
+        .iter()
+        .map(line)
+        .collect()
+}
+
+fn web(world: &World, datacenter: &str, mode: &str) -> Served {
+    let upstream = json!({"DestinationName": "api", "LocalBindPort": 1, "Datacenter": datacenter, "MeshGateway": {"Mode": mode}});
+    world.serve(&sidecar("web", json!({"Upstreams": [upstream]})))
+}
+
+#[test]
+fn health_and_weights_follow_the_checks() {
+    let mut world = World::default();
+    for (address, status, passing, warning) in [
+        ("10.0.0.1", Passing, 500, 1),
+        ("10.0.0.2", Warning, 9, 3),
+        ("10.0.0.3", Warning, 9, 0),
+        ("10.0.0.4", Critical, 9, 3),
+    ] {
+        let mut api = sidecar("api", json!({}));
+        api.weights = Weights { passing, warning };
+        world.instance("dc1", address, api, status);
+    }
+    let expected = [
+        "10.0.0.1 HEALTHY 128",
+        "10.0.0.2 HEALTHY 3",
+        "10.0.0.3 UNHEALTHY 1",
+        "10.0.0.4 UNHEALTHY 9",
+    ];
+    assert_eq!(endpoints(&web(&world, "", "")), expected);
+    world.entry(json!({"Kind": "service-resolver", "Name": "api", "DefaultSubset": "ok", "Subsets": {"ok": {"OnlyPassing": true}}}));
+    assert_eq!(endpoints(&web(&world, "", ""))[1], "10.0.0.2 UNHEALTHY 3");
+}
+
+#[test]
+fn another_datacenter_is_reached_directly_or_through_gateways() {
+    for (status, health) in [(Passing, "HEALTHY"), (Critical, "UNHEALTHY")] {
+        let mut world = World::default();
+        let border = || gateway("mesh-gateway", "border", json!({}));
+        for (datacenter, last, mut service, status) in [
+            ("dc2", 1, sidecar("api", json!({})), status),
+            ("dc1", 2, border(), Passing),
+            ("dc2", 3, border(), Passing),
+        ] {
+            let wan = ServiceAddress {
+                address: format!("198.51.100.{last}"),
+                port: 443,
+            };
+            service.tagged_addresses.extend([("wan".to_owned(), wan)]);
+            world.instance(datacenter, &format!("10.0.0.{last}"), service, status);
+        }
+        for (mode, address) in [
+            ("none", "198.51.100.1"),
+            ("local", "10.0.0.2"),
+            ("remote", "198.51.100.3"),
+        ] {
+            assert_eq!(
+                endpoints(&web(&world, "dc2", mode)),
+                [format!("{address} {health} 1")]
+            );
+        }
+    }
+}
+
+#[test]
+fn an_unreachable_datacenter_holds_up_nothing_and_replaces_no_endpoints() {
+    let unavailable = vec![Need::Instances(Selection::new(Source::Mesh, "api", "dc2"))];
+    let served = web(
+        &World {
+            unavailable,
+            ..World::default()
+        },
+        "dc2",
+        "",
+    );
+    let placeholders = served.encoded.iter().filter(|one| one.is_placeholder);
+    assert_eq!(
+        placeholders.map(|one| one.kind).collect::<Vec<_>>(),
+        [Kind::Cluster, Kind::Endpoints]
+    );
+    assert_eq!(served.names(Kind::Listener).len(), 2);
+}
+
+#[test]
+fn host_names_are_resolved_by_envoy() {
+    let mut world = World::default();
+    world.instance(
+        "dc2",
+        "lb.example",
+        gateway("mesh-gateway", "border", json!({})),
+        Passing,
+    );
+    world.instance("dc2", "10.0.0.1", sidecar("api", json!({})), Passing);
+    let served = web(&world, "dc2", "remote");
+    let (_, cluster) = served
+        .resources
+        .iter()
+        .find(|(key, _)| key.0 == Kind::Cluster && key.1.contains("api"))
+        .unwrap();
+    assert_eq!(cluster["cluster_type"]["name"], "envoy.cluster.dns");
+    assert!(
+        cluster["load_assignment"]
+            .to_string()
+            .contains("lb.example")
+    );
+    assert!(served.names(Kind::Endpoints).is_empty());
+}
+
+#[test]
+fn a_failing_instance_changes_only_endpoints_which_all_proxies_share() {
+    let selection = Selection::new(Source::Mesh, "api", "dc1");
+    let need = Need::Instances(selection.clone());
+    let [before, after] = [Passing, Critical].map(|status| {
+        World::default()
+            .instance("dc1", "10.0.0.1", sidecar("api", json!({})), status)
+            .answer(&need)
+    });
+    assert!(before != after && !before.changes_config(&after));
+    let facts: BTreeMap<Need, Fact> = BTreeMap::from([(need, after)]);
+    let [one, other] =
+        [(); 2].map(|()| Assignment::of(selection.clone(), Network::Lan).resource("api", &facts));
+    assert!(Arc::ptr_eq(&one, &other));
+}

@@ -1,0 +1,258 @@
+//! Evaluates the RBAC rules as Envoy does, and compares the result with what the intentions say.
+
+use std::sync::Arc;
+
+use regex_lite::Regex;
+use serde_json::{Value, json};
+
+use super::{Served, World, decoded, sidecar};
+use crate::fields::Fields as _;
+use crate::{Kind, Need};
+use agent_state::entries::{self, intentions};
+
+fn matches(rule: &Value, id: &str, path: &str) -> bool {
+    let (name, inner) = rule.as_object().unwrap().iter().next().unwrap();
+    let mut parts = inner.list("ids").iter().chain(inner.list("rules"));
+    match name.as_str() {
+        "any" => true,
+        "and_ids" | "and_rules" => parts.all(|part| matches(part, id, path)),
+        "or_ids" | "or_rules" => parts.any(|part| matches(part, id, path)),
+        "not_id" | "not_rule" => !matches(inner, id, path),
+        "authenticated" => Regex::new(inner["principal_name"]["safe_regex"].text("regex"))
+            .unwrap()
+            .is_match(id),
+        "url_path" => path.starts_with(inner["path"].given("prefix").unwrap()),
+        other => panic!("{other}"),
+    }
+}
+
+fn allow(rules: &Value, source: &str, path: &str) -> bool {
+    assert!(
+        rules.is_object() && rules.get("action").is_none(),
+        "an empty list must allow nothing: {rules}"
+    );
+    let id = format!("spiffe://td.consul/ns/default/dc/dc2/svc/{source}");
+    let any = |list: &[Value]| list.iter().any(|rule| matches(rule, &id, path));
+    rules
+        .pairs("policies")
+        .any(|(_, policy)| any(policy.list("principals")) && any(policy.list("permissions")))
+}
+
+fn of_route(route: &Value) -> &Value {
+    &route["virtual_hosts"][0]["typed_per_filter_config"]["envoy.filters.http.rbac"]["rbac"]["rules"]
+}
+
+fn rules(served: &Served) -> &Value {
+    match served.names(Kind::Route).is_empty() {
+        true => {
+            &served.get(Kind::Listener, "public")["filter_chains"][0]["filters"][0]["typed_config"]
+                ["rules"]
+        }
+        false => of_route(served.get(Kind::Route, "public")),
+    }
+}
+
+fn to_api(sources: Value) -> Value {
+    json!({"Kind": "service-intentions", "Name": "api", "Sources": sources})
+}
+
+fn prefix(action: &str, path: &str) -> Value {
+    json!({"Action": action, "HTTP": {"PathPrefix": path}})
+}
+
+fn api(world: &World) -> Served {
+    world.serve(&sidecar("api", json!({})))
+}
+
+#[test]
+fn every_combination_of_wildcards_decides_as_authorize_does() {
+    for mut case in 0..2 * 3_usize.pow(4) {
+        let mut digit = |base: usize| {
+            let digit = case % base;
+            case /= base;
+            digit
+        };
+        let mut world = World {
+            denies_by_default: digit(2) == 1,
+            ..World::default()
+        };
+        let mut stored = Vec::new();
+        for destination in ["api", "*"] {
+            let sources = ["*", "web"].map(|name| {
+                [None, Some("allow"), Some("deny")][digit(3)]
+                    .map(|action| json!({"Name": name, "Action": action}))
+            });
+            let sources: Vec<_> = sources.into_iter().flatten().collect();
+            if !sources.is_empty() {
+                let entry =
+                    json!({"Kind": "service-intentions", "Name": destination, "Sources": sources});
+                stored.push(Arc::new(entries::read(entry.clone()).unwrap()));
+                world.entry(entry);
+            }
+        }
+        let (served, all) = (api(&world), intentions::all(&stored));
+        for source in ["web", "other"] {
+            let deciding = intentions::deciding(&all, source, "api");
+            let expected = deciding.map_or(!world.denies_by_default, |one| one.action() == "allow");
+            assert_eq!(
+                allow(rules(&served), source, "/"),
+                expected,
+                "{source}: {stored:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_first_matching_permission_decides_and_otherwise_the_default() {
+    for denies_by_default in [true, false] {
+        let mut world = World {
+            denies_by_default,
+            ..World::default()
+        };
+        let permissions = [
+            prefix("allow", "/a/b/c"),
+            prefix("deny", "/a/b"),
+            prefix("allow", "/a"),
+        ];
+        world.http().entry(to_api(
+            json!([{"Name": "web", "Permissions": permissions}, {"Name": "*", "Action": "allow"}]),
+        ));
+        let served = api(&world);
+        let allowed = ["/a/b/c", "/a/b", "/a", "/z"].map(|path| allow(rules(&served), "web", path));
+        assert_eq!(allowed, [true, false, true, !denies_by_default]);
+        assert!(allow(rules(&served), "other", "/a/b"));
+    }
+}
+
+#[test]
+fn names_match_literally_and_as_certificates_spell_them() {
+    let mut world = World {
+        denies_by_default: true,
+        ..World::default()
+    };
+    world.entry(to_api(
+        json!([{"Name": "a.b", "Action": "allow"}, {"Name": "c d", "Action": "allow"}]),
+    ));
+    let served = api(&world);
+    let allowed = ["a.b", "axb", "a.bc", "c%20d"].map(|source| allow(rules(&served), source, "/"));
+    assert_eq!(allowed, [true, false, false, true]);
+}
+
+#[test]
+fn an_intention_for_a_peer_does_not_allow_the_local_service() {
+    let mut world = World {
+        denies_by_default: true,
+        ..World::default()
+    };
+    world.entry(to_api(
+        json!([{"Name": "web", "Peer": "other", "Action": "allow"}]),
+    ));
+    assert!(!allow(rules(&api(&world)), "web", "/"));
+}
+
+#[test]
+fn what_cannot_be_enforced_denies() {
+    let jwt = json!({"Providers": [{"Name": "okta"}]});
+    let mut with_jwt = prefix("allow", "/");
+    with_jwt["JWT"] = jwt.clone();
+    let mut entry_with_jwt = to_api(json!([{"Name": "web", "Action": "allow"}]));
+    entry_with_jwt["JWT"] = jwt;
+    let defaults = |extension: Value| json!({"Kind": "service-defaults", "Name": "api", "EnvoyExtensions": [extension]});
+    let many = vec![prefix("allow", "/"); 257];
+    for (entry, warning) in [
+        (
+            to_api(json!([{"Name": "web", "Permissions": [with_jwt]}])),
+            "JWT",
+        ),
+        (entry_with_jwt, "JWT"),
+        (defaults(json!({"Name": "builtin/ext-authz"})), "are denied"),
+        (
+            defaults(json!({"Name": "builtin/lua", "Required": true})),
+            "are denied",
+        ),
+        (
+            to_api(json!([{"Name": "web", "Permissions": many}])),
+            "more than 256",
+        ),
+    ] {
+        let served = api(World::default().http().entry(entry));
+        assert!(!allow(rules(&served), "web", "/"), "{warning}");
+        served.assert_warns(warning);
+    }
+    let optional = api(World::default().entry(defaults(json!({"Name": "builtin/lua"}))));
+    assert!(allow(rules(&optional), "web", "/"));
+    optional.assert_warns("skipped");
+
+    let on_tcp = api(World::default().entry(to_api(
+        json!([{"Name": "web", "Permissions": [prefix("allow", "/")]}]),
+    )));
+    assert!(!allow(rules(&on_tcp), "web", "/"));
+    on_tcp.assert_warns("protocol is tcp");
+
+    let unreadable = World {
+        unavailable: vec![Need::IntentionsTo("api".to_owned())],
+        ..World::default()
+    };
+    assert!(!allow(rules(&api(&unreadable)), "web", "/"));
+}
+
+#[test]
+fn the_fallback_for_rejected_permissions_denies_only_their_source() {
+    let mut world = World::default();
+    world.http().entry(to_api(
+        json!([{"Name": "web", "Permissions": [prefix("allow", "/")]}]),
+    ));
+    let served = api(&world);
+    let route = served
+        .encoded
+        .iter()
+        .find(|one| one.kind == Kind::Route)
+        .unwrap();
+    let fallback = decoded(route.fallback.as_ref().unwrap());
+    assert_eq!(
+        ["web", "other"].map(|source| allow(of_route(&fallback), source, "/")),
+        [false, true]
+    );
+}
+
+#[test]
+fn an_http_intention_changes_no_listener() {
+    let mut world = World::default();
+    let before = api(world.http());
+    let after = api(world.entry(to_api(json!([{"Name": "web", "Action": "deny"}]))));
+    let changed = after
+        .resources
+        .iter()
+        .filter(|(key, new)| before.resources[key] != **new);
+    assert_eq!(
+        changed.map(|((kind, _), _)| *kind).collect::<Vec<_>>(),
+        [Kind::Route]
+    );
+}
+
+#[test]
+fn an_intention_for_another_namespace_does_not_allow_the_local_service() {
+    let mut world = World {
+        denies_by_default: true,
+        ..World::default()
+    };
+    world.entry(to_api(
+        json!([{"Name": "web", "Namespace": "team", "Action": "allow"}]),
+    ));
+    assert!(!allow(rules(&api(&world)), "web", "/"));
+}
+
+#[test]
+fn a_missing_header_does_not_escape_an_inverted_denial() {
+    let http = json!({"Header": [{"Name": "x-role", "Exact": "admin", "Invert": true}]});
+    let mut world = World::default();
+    world.http().entry(to_api(
+        json!([{"Name": "web", "Permissions": [{"Action": "deny", "HTTP": http}]}]),
+    ));
+    assert!(
+        rules(&api(&world))
+            .to_string()
+            .contains(r#""treat_missing_header_as_empty":true"#)
+    );
+}

@@ -1,0 +1,212 @@
+use serde_json::{Value, json};
+
+use super::{Served, World, decoded, gateway, sidecar};
+use crate::fields::Fields as _;
+use crate::{Kind, Need};
+
+const MANAGER: &str = "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
+
+fn with_public_listener(protocol: &str, more: Value) -> Served {
+    let lua = json!({"@type": "type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua", "inlineCode": "x"});
+    let mut manager = json!({"@type": MANAGER, "statPrefix": "own", "httpFilters": [{"name": "lua", "typedConfig": lua}]});
+    crate::fields::extend(&mut manager, more);
+    let chain = json!({"filters": [{"name": "envoy.filters.network.http_connection_manager", "typedConfig": manager}]});
+    let listener = json!({"@type": Kind::Listener.type_url(), "name": "own", "filterChains": [chain], "defaultFilterChain": chain});
+    let config = json!({"protocol": protocol, "envoy_public_listener_json": listener.to_string()});
+    World::default().serve(&sidecar("web", json!({"Config": config})))
+}
+
+#[test]
+fn each_chain_of_a_custom_public_listener_gets_tls_and_intentions() {
+    let own_upgrade =
+        json!({"upgradeConfigs": [{"upgradeType": "websocket", "filters": [{"name": "router"}]}]});
+    for (protocol, more, guard) in [
+        (
+            "http",
+            Value::Null,
+            "/filters/0/typed_config/http_filters/0/name",
+        ),
+        ("http", own_upgrade, "/filters/0/name"),
+        ("tcp", Value::Null, "/filters/0/name"),
+    ] {
+        let served = with_public_listener(protocol, more);
+        let listener = served.get(Kind::Listener, "own");
+        for chain in [
+            &listener["filter_chains"][0],
+            &listener["default_filter_chain"],
+        ] {
+            assert_eq!(
+                chain["transport_socket"]["typed_config"]["require_client_certificate"],
+                true
+            );
+            assert!(
+                chain
+                    .pointer(guard)
+                    .unwrap()
+                    .as_str()
+                    .unwrap()
+                    .ends_with(".rbac"),
+                "{chain}"
+            );
+        }
+    }
+}
+
+#[test]
+fn extensions_without_a_descriptor_are_passed_as_json() {
+    let served = with_public_listener("http", Value::Null);
+    let manager =
+        &served.get(Kind::Listener, "own")["filter_chains"][0]["filters"][0]["typed_config"];
+    let lua = &manager["http_filters"][1]["typed_config"];
+    assert!(lua.text("type_url").ends_with(".Lua"));
+    assert_eq!(lua["value"], json!({"inlineCode": "x"}));
+}
+
+#[test]
+fn a_custom_public_listener_with_a_mistake_is_not_replaced_by_the_plain_one() {
+    let served = with_public_listener("http", json!({"statPrefixx": "x"}));
+    served.assert_warns("statPrefixx");
+    assert!(served.names(Kind::Listener).is_empty());
+}
+
+#[test]
+fn upstreams_that_cannot_be_reached_get_no_listener() {
+    for field in [
+        "DestinationPeer",
+        "DestinationNamespace",
+        "DestinationPartition",
+        "DestinationPort",
+    ] {
+        let upstream = json!({"DestinationName": "api", "LocalBindPort": 1, field: "other"});
+        let served = World::default().serve(&sidecar("web", json!({"Upstreams": [upstream]})));
+        served.assert_warns(field);
+        assert_eq!(
+            served.names(Kind::Listener),
+            ["public_listener:10.0.0.1:21000"]
+        );
+    }
+}
+
+#[test]
+fn only_a_protocol_that_differs_from_the_entries_renames_clusters() {
+    let mut world = World::default();
+    world.http();
+    let is_renamed = ["http", "tcp"].map(|protocol| {
+        let upstream =
+            json!({"DestinationName": "api", "LocalBindPort": 1, "Config": {"protocol": protocol}});
+        world
+            .serve(&sidecar("web", json!({"Upstreams": [upstream]})))
+            .names(Kind::Endpoints)[0]
+            .contains('~')
+    });
+    assert_eq!(is_renamed, [false, true]);
+}
+
+#[test]
+fn the_fallback_of_a_public_listener_lacks_only_its_logs() {
+    let logs = json!({"AccessLogs": {"Enabled": true, "TextFormat": "%NO_SUCH_OPERATOR%"}});
+    let served = World::default().serve(&sidecar("web", logs));
+    let listener = served
+        .encoded
+        .iter()
+        .find(|one| one.kind == Kind::Listener)
+        .unwrap();
+    let plain = World::default().serve(&sidecar("web", json!({})));
+    assert_eq!(
+        decoded(listener.fallback.as_ref().unwrap()),
+        *plain.get(Kind::Listener, "public")
+    );
+}
+
+#[test]
+fn without_its_certificate_a_sidecar_gets_nothing_and_a_gateway_leaves_the_service_out() {
+    let unavailable = vec![Need::Leaf {
+        service: "web".to_owned(),
+        hosts: Vec::new(),
+    }];
+    let mut world = World {
+        unavailable,
+        ..World::default()
+    };
+    assert!(world.try_serve(&sidecar("web", json!({}))).is_none());
+    world.entry(json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "web"}, {"Name": "db"}]}));
+    let served = world.serve(&gateway("terminating-gateway", "out", json!({})));
+    assert_eq!(
+        served.names(Kind::Cluster),
+        ["db.default.dc1.internal.td.consul"]
+    );
+}
+
+#[test]
+fn a_gateway_listens_once_on_each_of_its_addresses() {
+    let addresses = json!([{"same": [{"address": "10.0.0.1", "port": 21000}], "wan": [{"address": "0.0.0.0", "port": 443}]}]);
+    let proxy = json!({"Config": {"envoy_mesh_gateway_bind_addresses": addresses}});
+    let served = World::default().serve(&gateway("mesh-gateway", "border", proxy));
+    assert_eq!(
+        served.names(Kind::Listener),
+        ["default:10.0.0.1:21000", "wan:0.0.0.0:443"]
+    );
+}
+
+#[test]
+fn an_ingress_listener_with_incomplete_sds_is_not_served_without_tls() {
+    let listener = json!({"Port": 443, "Protocol": "tcp", "TLS": {"SDS": {"ClusterName": "sds"}}, "Services": [{"Name": "db"}]});
+    let mut world = World::default();
+    world.entry(json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]}));
+    let served = world.serve(&gateway("ingress-gateway", "edge", json!({})));
+    served.assert_warns("port 443 is left out");
+    assert!(served.names(Kind::Listener).is_empty());
+}
+
+#[test]
+fn a_misspelt_tls_version_keeps_the_listener_with_the_strictest_one() {
+    let mut world = World::default();
+    world.entry(json!({"Kind": "mesh", "TLS": {"Incoming": {"TLSMinVersion": "TLSv1.2"}}}));
+    let served = world.serve(&sidecar("web", json!({})));
+    served.assert_warns("only TLS 1.3");
+    let tls = &served.get(Kind::Listener, "public")["filter_chains"][0]["transport_socket"]["typed_config"];
+    assert_eq!(
+        tls["common_tls_context"]["tls_params"]["tls_minimum_protocol_version"],
+        "TLSv1_3"
+    );
+}
+
+#[test]
+fn a_bind_address_is_never_widened() {
+    let served = World::default().serve(&sidecar(
+        "web",
+        json!({"Config": {"bind_address": "[::1]"}}),
+    ));
+    assert_eq!(served.names(Kind::Listener), ["public_listener:::1:21000"]);
+}
+
+#[test]
+fn an_ingress_gateway_asks_for_no_name_that_the_ca_would_refuse() {
+    let service = json!({"Name": "api", "Hosts": ["*.dc1.consul", "shop.example"]});
+    let listener = json!({"Port": 443, "Protocol": "http", "Services": [service]});
+    let mut world = World::default();
+    world.http().entry(json!({"Kind": "ingress-gateway", "Name": "edge", "TLS": {"Enabled": true}, "Listeners": [listener]}));
+    let served = world.serve(&gateway("ingress-gateway", "edge", json!({})));
+    let leaf = served.get(Kind::Secret, "connect_leaf").to_string();
+    assert!(
+        leaf.contains("shop.example") && !leaf.contains("*.dc1.consul"),
+        "{leaf}"
+    );
+}
+
+#[test]
+fn a_terminating_gateway_sends_no_plaintext_to_a_service_with_a_server_name() {
+    let services = json!([{"Name": "bank", "SNI": "bank.example"}, {"Name": "plain"}]);
+    let mut world = World::default();
+    world.entry(json!({"Kind": "terminating-gateway", "Name": "exit", "Services": services}));
+    let served = world.serve(&gateway("terminating-gateway", "exit", json!({})));
+    let clusters = served
+        .resources
+        .keys()
+        .filter(|(kind, _)| *kind == Kind::Cluster);
+    let services: Vec<_> = clusters
+        .filter_map(|(_, name)| name.split('.').next())
+        .collect();
+    assert_eq!(services, ["plain"]);
+    served.assert_warns("set CAFile");
+}

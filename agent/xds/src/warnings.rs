@@ -1,0 +1,346 @@
+//! The fields of config entries that are accepted, but that no proxy applies.
+
+use serde_json::Value;
+
+use crate::fields::Fields as _;
+use crate::parts::{rbac, tls};
+use crate::proxies::{api_gateway, ingress, terminating};
+use agent_state::entries::central_config::is_empty;
+use agent_state::entries::gateways::INGRESS;
+
+const NO_PEERING: &str = "has no effect, because cluster peering is not supported";
+const PEER_TARGET: &str = "leads to no instances, because cluster peering is not supported";
+const ENTERPRISE: &str = "has no effect, because it is a feature of Consul Enterprise";
+const NO_JWT: &str =
+    "denies all requests that it applies to, because JWT providers are not supported";
+const NOT_BOUND: &str = "keeps the route from being bound, because namespaces and partitions are features of Consul Enterprise";
+
+/// Kind, path and effect of fields. In a path, `*` is each item of a list or map, and `A|B` is either field.
+#[rustfmt::skip]
+const FIELDS: &[(&str, &str, &str)] = &[
+    ("service-defaults", "RateLimits.InstanceLevel.RequestsPerSecond|RequestsMaxBurst|Routes", ENTERPRISE),
+    ("service-defaults", "UpstreamConfig.Defaults.Peer", NO_PEERING),
+    ("service-defaults", "UpstreamConfig.Overrides.*.Peer", NO_PEERING),
+    ("service-defaults", "UpstreamConfig.Defaults.Namespace|Partition", ENTERPRISE),
+    ("service-defaults", "UpstreamConfig.Overrides.*.Namespace|Partition", ENTERPRISE),
+    ("proxy-defaults", "FailoverPolicy.Mode|Regions", ENTERPRISE),
+    ("proxy-defaults", "PrioritizeByLocality.Mode", ENTERPRISE),
+    ("service-router", "Routes.*.Destination.Namespace|Partition", ENTERPRISE),
+    ("service-splitter", "Splits.*.Namespace|Partition", ENTERPRISE),
+    ("service-resolver", "PrioritizeByLocality.Mode", ENTERPRISE),
+    ("service-resolver", "Redirect.Peer", PEER_TARGET),
+    ("service-resolver", "Redirect.Namespace|Partition|SamenessGroup", ENTERPRISE),
+    ("service-resolver", "Failover.*.Namespace|SamenessGroup", ENTERPRISE),
+    ("service-resolver", "Failover.*.Policy.Mode|Regions", ENTERPRISE),
+    ("service-resolver", "Failover.*.Targets.*.Peer", PEER_TARGET),
+    ("service-resolver", "Failover.*.Targets.*.Namespace|Partition", ENTERPRISE),
+    ("service-intentions", "JWT.Providers", NO_JWT),
+    ("service-intentions", "Sources.*.Permissions.*.JWT.Providers", NO_JWT),
+    ("service-intentions", "Sources.*.Peer|SamenessGroup", "matches no client, because cluster peering is not supported"),
+    ("service-intentions", "Sources.*.Namespace|Partition", "matches no client, because namespaces and partitions are features of Consul Enterprise"),
+    ("mesh", "Peering.PeerThroughMeshGateways", NO_PEERING),
+    ("exported-services", "Services", NO_PEERING),
+    ("jwt-provider", "JSONWebKeySet", "has no effect, because JWT providers are not supported: what refers to this entry denies"),
+    ("ingress-gateway", "Listeners.*.Services.*.Namespace|Partition", ENTERPRISE),
+    ("terminating-gateway", "Services.*.Namespace", ENTERPRISE),
+    ("api-gateway", "Listeners.*.Default|Override.JWT.Providers", NO_JWT),
+    ("api-gateway", "Listeners.*.TLS.Certificates.*.Namespace|Partition", "keeps the listener from being served, because namespaces and partitions are features of Consul Enterprise"),
+    ("http-route", "Parents.*.Namespace|Partition", NOT_BOUND),
+    ("http-route", "Rules.*.Filters.JWT.Providers", NO_JWT),
+    ("http-route", "Rules.*.Services.*.Filters.JWT.Providers", NO_JWT),
+    ("http-route", "Rules.*.Services.*.Namespace|Partition", NOT_BOUND),
+    ("tcp-route", "Parents|Services.*.Namespace|Partition", NOT_BOUND),
+];
+
+/// One sentence for each field of an entry that proxies do not apply. The entry is in its stored form.
+pub fn entry_warnings(entry: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (at, extension) in entry.list("EnvoyExtensions").iter().enumerate() {
+        let effect = match rbac::is_needed(extension) {
+            true => {
+                "makes sidecars, terminating gateways and API gateways deny all incoming traffic"
+            }
+            false => "is skipped",
+        };
+        warnings.push(format!(
+            "EnvoyExtensions[{at}] {effect}, because Envoy extensions are not supported"
+        ));
+    }
+    for (_, path, effect) in FIELDS.iter().filter(|row| row.0 == entry.text("Kind")) {
+        let found = places(entry, path).into_iter();
+        warnings.extend(found.map(|place| format!("{place} {effect}")));
+    }
+    for (at, rule) in entry.list("Rules").iter().enumerate() {
+        if rule.list("Services").len() > 1 {
+            let found = places(
+                rule,
+                "Services.*.Filters.URLRewrite|RetryFilter|TimeoutFilter",
+            );
+            warnings.extend(found.into_iter().map(|place| {
+                format!("Rules[{at}].{place} has no effect in a rule with several services: move it to the Filters of the rule")
+            }));
+        }
+    }
+    for (at, listener) in entry.list("Listeners").iter().enumerate() {
+        if listener.text("Protocol") == "tcp" {
+            let found = places(listener, "Hostname|MaxRequestHeadersKB").into_iter();
+            warnings.extend(
+                found.map(|place| {
+                    format!("Listeners[{at}].{place} has no effect on a tcp listener")
+                }),
+            );
+        }
+    }
+    warnings.extend(tls_warnings(entry));
+    warnings
+}
+
+/// TLS settings that are not valid, not complete, or without effect.
+fn tls_warnings(entry: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for direction in ["Incoming", "Outgoing"] {
+        let problem = tls::problem(entry.field("TLS").field(direction));
+        warnings.extend(problem.map(|problem| format!("TLS.{direction}: {problem}")));
+    }
+    for (at, listener) in entry.list("Listeners").iter().enumerate() {
+        let is_ingress = entry.text("Kind") == INGRESS;
+        let settings = match is_ingress {
+            true => ingress::tls_settings(entry, listener),
+            false => api_gateway::tls_settings(entry, listener),
+        };
+        let has_sds = |tls: &Value| tls.field("SDS").given("CertResource").is_some();
+        let has_tls = settings.flag("Enabled")
+            || has_sds(&settings)
+            || !listener.field("TLS").list("Certificates").is_empty()
+            || listener
+                .list("Services")
+                .iter()
+                .any(|one| has_sds(one.field("TLS")));
+        let problem = match has_tls {
+            true => tls::problem(&settings),
+            false => tls::has_parameters(&settings)
+                .then_some("TLS versions and cipher suites have no effect, because it serves plaintext: set TLS.Enabled"),
+        };
+        warnings.extend(problem.map(|problem| format!("Listeners[{at}]: {problem}")));
+        if is_ingress && !ingress::has_complete_sds(&settings, listener) {
+            warnings.push(format!("Listeners[{at}] {}", ingress::INCOMPLETE_SDS));
+        }
+    }
+    for (at, service) in entry.list("Services").iter().enumerate() {
+        let problem = terminating::tls_problem(service.text("CAFile"), service.text("SNI"));
+        warnings.extend(problem.map(|problem| format!("Services[{at}] {problem}")));
+    }
+    warnings
+}
+
+/// The places at which a path leads to a value that asks for more than what proxies do anyway.
+fn places(root: &Value, path: &str) -> Vec<String> {
+    let mut found = vec![(String::new(), root)];
+    for step in path.split('.') {
+        let mut next = Vec::new();
+        for (place, value) in found {
+            match (step, value) {
+                ("*", Value::Array(items)) => {
+                    let items = items.iter().enumerate();
+                    next.extend(items.map(|(at, item)| (format!("{place}[{at}]"), item)));
+                }
+                ("*", Value::Object(items)) => {
+                    next.extend(
+                        items
+                            .iter()
+                            .map(|(key, item)| (format!("{place}[{key:?}]"), item)),
+                    );
+                }
+                _ => next.extend(
+                    step.split('|')
+                        .map(|name| (format!("{place}.{name}"), &value[name])),
+                ),
+            }
+        }
+        found = next;
+    }
+    let is_default = |place: &str, value: &Value| match place.rsplit('.').next() {
+        Some("Namespace" | "Partition") => {
+            value == "default" || value == "*" && place.starts_with(".Sources[")
+        }
+        Some("Mode") => value == "none" || value == "sequential",
+        _ => false,
+    };
+    found.retain(|(place, value)| !is_empty(value) && !is_default(place, value));
+    let places = found.into_iter();
+    places.map(|(place, _)| place[1..].to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::path::Path;
+
+    use serde_json::json;
+
+    use super::*;
+    use agent_state::entries;
+
+    fn warnings(entry: Value) -> Vec<String> {
+        entry_warnings(&entries::body(&entries::read(entry).unwrap()))
+    }
+
+    #[test]
+    fn warnings_name_the_place_and_the_effect() {
+        let targets = json!([{"Datacenter": "dc2", "Namespace": "default"}, {"Peer": "east"}]);
+        let resolver = json!({"Kind": "service-resolver", "Name": "a", "PrioritizeByLocality": {"Mode": "none"},
+                              "Failover": {"*": {"Targets": targets, "Policy": {"Mode": "order-by-locality"}}}});
+        let expected = [
+            format!("Failover[\"*\"].Policy.Mode {ENTERPRISE}"),
+            format!("Failover[\"*\"].Targets[1].Peer {PEER_TARGET}"),
+        ];
+        assert_eq!(warnings(resolver), expected);
+
+        let extensions = json!([{"Name": "builtin/lua"}, {"Name": "builtin/ext-authz"}, {"Name": "x", "Required": true}]);
+        let found = warnings(
+            json!({"Kind": "service-defaults", "Name": "a", "EnvoyExtensions": extensions, "RateLimits": {}}),
+        );
+        let denies: Vec<bool> = found.iter().map(|one| one.contains("deny")).collect();
+        assert_eq!(denies, [false, true, true]);
+
+        let rewritten = json!({"Name": "a", "Filters": {"URLRewrite": {"Path": "/"}}});
+        let rules = json!([{"Services": [rewritten]}, {"Services": [{"Name": "b"}, rewritten]}]);
+        let found = warnings(json!({"Kind": "http-route", "Name": "r", "Rules": rules}));
+        assert_eq!(found.len(), 1);
+        assert!(found[0].starts_with("Rules[1].Services[1].Filters.URLRewrite has no effect"));
+    }
+
+    #[test]
+    fn tls_that_is_not_valid_or_not_complete_is_warned_about() {
+        const SUITE: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+        let places = |entry: Value| -> Vec<String> {
+            let found = warnings(entry).into_iter();
+            found
+                .map(|one| one.split([':', ' ']).next().unwrap().to_owned())
+                .collect()
+        };
+        let tls =
+            json!({"Incoming": {"TLSMinVersion": "TLSv1_2"}, "Outgoing": {"TLSMinVersion": "1.2"}});
+        assert_eq!(
+            places(json!({"Kind": "mesh", "TLS": tls})),
+            ["TLS.Outgoing"]
+        );
+
+        let listener = |port: u16, tls: Value| json!({"Port": port, "Protocol": "tcp", "Services": [{"Name": "a"}], "TLS": tls});
+        let listeners = [
+            listener(1, json!({"Enabled": true})),
+            listener(2, json!({"SDS": {"CertResource": "a"}})),
+            listener(3, json!({"Enabled": true, "CipherSuites": ["RC4"]})),
+            listener(4, json!({"TLSMinVersion": "TLSv1_3"})),
+            listener(5, json!({"Enabled": true, "CipherSuites": [SUITE]})),
+            listener(
+                6,
+                json!({"Enabled": true, "CipherSuites": [SUITE], "TLSMaxVersion": "TLSv1_2"}),
+            ),
+        ];
+        let ingress = json!({"Kind": "ingress-gateway", "Name": "a", "Listeners": listeners});
+        assert_eq!(
+            places(ingress),
+            [1, 2, 3, 4].map(|at| format!("Listeners[{at}]"))
+        );
+
+        let services = json!([{"Name": "a", "SNI": "a"}, {"Name": "b", "CAFile": "b"}, {"Name": "c", "CAFile": "c", "SNI": "c"}]);
+        let terminating = json!({"Kind": "terminating-gateway", "Name": "a", "Services": services});
+        assert_eq!(places(terminating), ["Services[0]", "Services[1]"]);
+    }
+
+    #[test]
+    fn every_path_is_in_the_schema_of_its_kind() {
+        for (kind, path, _) in FIELDS {
+            for choice in 0..3 {
+                let steps = path.split('.').rev();
+                let mut entry = steps.fold(Value::Null, |inner, step| {
+                    match step.split('|').cycle().nth(choice).unwrap() {
+                        "*" if path.starts_with("Failover.") => json!({"*": inner}),
+                        "*" => json!([inner]),
+                        "Targets" => json!({"Targets": [inner["*"]]}),
+                        name => json!({name: inner}),
+                    }
+                });
+                entry["Kind"] = (*kind).into();
+                let error = entries::read(entry).err();
+                assert!(
+                    !matches!(error, Some(entries::Error::Malformed(_))),
+                    "{path}: {error:?}"
+                );
+            }
+        }
+    }
+
+    /// The words in the string literals of the source files at a path, in lower case and without underscores.
+    fn quoted_words(path: &Path, words: &mut BTreeSet<String>) {
+        if path.file_stem().is_some_and(|name| name == "tests") {
+            return;
+        }
+        if let Ok(files) = std::fs::read_dir(path) {
+            return files.for_each(|file| quoted_words(&file.unwrap().path(), words));
+        }
+        let source = std::fs::read_to_string(path)
+            .unwrap()
+            .replace('_', "")
+            .to_lowercase();
+        let source = source.split("\nmod tests {").next().unwrap();
+        let literals = regex_lite::Regex::new(r#""([a-z0-9.|*/]+)""#).unwrap();
+        for literal in literals.captures_iter(source) {
+            words.extend(literal[1].split(['.', '|', '/']).map(str::to_owned));
+        }
+    }
+
+    /// Compares names only, so it misses a new field with the name of another one.
+    #[test]
+    fn every_field_of_an_entry_is_read_or_listed() {
+        const NOT_FOR_PROXIES: &str = "Meta Description LegacyID LegacyMeta LegacyCreateTime LegacyUpdateTime Precedence \
+            LastTransitionTime AllowEnablingPermissiveMutualTLS";
+        const INSIDE_LISTED_FIELDS: &str =
+            "Arguments ConsulVersion EnvoyVersion VerifyClaims Consumers";
+        let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let entries = agent.join("state/src/entries");
+        let mut known = BTreeSet::new();
+        quoted_words(&agent.join("xds/src"), &mut known);
+        for reader in [
+            "binding",
+            "binding.rs",
+            "central_config.rs",
+            "chain",
+            "chain.rs",
+            "gateways.rs",
+        ] {
+            quoted_words(&entries.join(reader), &mut known);
+        }
+        let exempt = [NOT_FOR_PROXIES, INSIDE_LISTED_FIELDS]
+            .join(" ")
+            .to_lowercase();
+        known.extend(exempt.split_whitespace().map(str::to_owned));
+
+        let schema = |file: &str| std::fs::read_to_string(entries.join(file)).unwrap();
+        let schemas = schema("kinds.rs") + &schema("kinds/gateways.rs");
+        let field = regex_lite::Regex::new(r#"(?:given|always|shown|alias)\(\s*"(\w+)""#).unwrap();
+        // Those of `jwt-provider`, which is listed as a whole, and of the servers' rate limits.
+        let others = [
+            "REMOTE_KEYS:",
+            "JWT_PROVIDER:",
+            "RATES:",
+            "REQUEST_LIMIT:",
+            "RATE_LIMIT:",
+        ];
+        let items = schemas
+            .split("\nconst ")
+            .flat_map(|item| item.split("\npub(super) "));
+        let items = items.filter(|item| !others.iter().any(|name| item.starts_with(name)));
+        let fields = items
+            .flat_map(|item| field.captures_iter(item))
+            .map(|found| found[1].to_owned());
+        let (read, unread): (BTreeSet<_>, BTreeSet<_>) =
+            fields.partition(|name| known.contains(&name.to_lowercase()));
+        assert!(read.contains("Hostnames") && read.contains("ExternalSNI"));
+        assert!(
+            unread.is_empty(),
+            "apply these fields, or add them to FIELDS: {unread:?}"
+        );
+    }
+}

@@ -1,0 +1,29 @@
+//! Real requests through real Envoys.
+//!
+//! `ENVOY=VERSION` selects the version of Envoy. With `CONSUL=PATH`, that binary takes the agent's place.
+
+mod agents;
+mod api_gateway;
+mod chains;
+mod common;
+mod faults;
+mod gateways;
+mod intentions;
+mod settings;
+mod sidecars;
+mod tokens;
+mod transparent;
+
+use std::process::Command;
+
+use agent_xds::ENVOY_VERSIONS;
+
+#[test]
+#[ignore = "make test-all"]
+fn all_cases_pass_with_the_oldest_envoy() {
+    let mut tests = Command::new(std::env::current_exe().expect("this program has a path"));
+    tests.env("ENVOY", ENVOY_VERSIONS[ENVOY_VERSIONS.len() - 1]);
+    let output = tests.output().expect("this program runs");
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{printed}");
+}

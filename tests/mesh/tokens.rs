@@ -1,0 +1,100 @@
+//! The token of a proxy.
+
+use serde_json::{Value, json};
+use tests::{Api, Mesh};
+
+use crate::common::{rotate_ca, serials, unless_consul, upstreams, wait_until};
+
+const READ_ALL: &str =
+    r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
+
+/// How Envoy logs the gRPC codes `Unauthenticated` and `PermissionDenied`.
+const UNAUTHENTICATED: &str = ": 16, ";
+const PERMISSION_DENIED: &str = ": 7, ";
+
+fn write_rules(service: &str) -> String {
+    format!(r#"service_prefix "{service}" {{ policy = "write" }}"#)
+}
+
+fn holder(agent: &Api, token: &Value) -> Api {
+    agent.with_token(token["SecretID"].as_str().expect("a secret"))
+}
+
+#[test]
+fn a_revoked_or_weak_token_gets_no_secrets() {
+    let mut mesh = Mesh::with_acls();
+    let agent = mesh.start_server();
+    agent.intentions("api", json!([{"Name": "web", "Action": "allow"}]));
+    let token = agent.new_token("api", &format!("{READ_ALL} {}", write_rules("api")));
+    let api = mesh.instance(&holder(&agent, &token), "api", "api", json!({}));
+    let web = mesh.instance(&agent, "web", "web", upstreams(&["api"]));
+    let reader = holder(&agent, &agent.new_token("reader", READ_ALL));
+    let weak = mesh.envoy(&reader, mesh.new_ip(), &["-sidecar-for", "api"]);
+    web.port(9000).wait_for("/", "api");
+
+    weak.wait_for_line(PERMISSION_DENIED);
+    assert_eq!(serials(&weak), [""; 0]);
+    assert!(!weak.admin_text("/config_dump").contains("public_listener"));
+
+    let before = [serials(&api.envoy), serials(&web.envoy)];
+    let accessor = token["AccessorID"].as_str().expect("an ID");
+    agent.call("DELETE", &format!("acl/token/{accessor}"), &Value::Null);
+    if unless_consul("checks the token of an idle stream only every 5 minutes") {
+        api.envoy.wait_for_line(UNAUTHENTICATED);
+    }
+    rotate_ca(&agent);
+    wait_until("web has a new certificate", || {
+        serials(&web.envoy)
+            .iter()
+            .any(|serial| !before[1].contains(serial))
+    });
+    if unless_consul("leaves the stream open") {
+        let attempts = || api.envoy.stat(r"^cluster\.local_agent\.upstream_rq_total");
+        let so_far = attempts();
+        wait_until("api has tried again", || attempts() > so_far);
+    }
+    assert_eq!(serials(&api.envoy), before[0]);
+    // The old root has cross-signed the new one.
+    assert!(web.port(9000).tally("/", 5).keys().eq(["api"]));
+}
+
+#[test]
+fn each_proxy_gets_the_instances_that_its_token_may_read() {
+    let mut mesh = Mesh::with_acls();
+    let agent = mesh.start_server();
+    let client = mesh.start_agent("B", json!({"retry_join": [agent.ip]}));
+    mesh.cluster["B"].wait_for_leader();
+    agent.intentions("api", json!([{"Name": "web", "Action": "allow"}]));
+    let _on_a = mesh.instance(&agent, "api", "on-a", json!({}));
+    let _on_b = mesh.instance(&client, "api", "on-b", json!({}));
+    let all = format!("{READ_ALL} {}", write_rules("web"));
+    let only_a = all.replace(r#"node_prefix """#, r#"node "A""#);
+    let tokens = [
+        agent.new_token("wide", &all),
+        agent.new_token("narrow", &only_a),
+    ];
+    let start = |token: &Value, id: &str| {
+        mesh.instance(&holder(&agent, token), "web", id, upstreams(&["api"]))
+    };
+
+    let wide = start(&tokens[0], "wide");
+    wide.port(9000).wait_for_all("/", &["on-a", "on-b"]);
+    let narrow = start(&tokens[1], "narrow");
+    narrow.port(9000).wait_for_all("/", &["on-a"]);
+    agent.set_health("on-a", "critical");
+    wide.port(9000).wait_for_all("/", &["on-b"]);
+    narrow.port(9000).wait_for_all("/", &["closed"]);
+
+    if unless_consul("keeps instances that a changed policy hides") {
+        for (token, name, rules) in [(&tokens[0], "wide", &only_a), (&tokens[1], "narrow", &all)] {
+            let id = token["Policies"][0]["ID"].as_str().expect("an ID");
+            agent.call(
+                "PUT",
+                &format!("acl/policy/{id}"),
+                &json!({"Name": name, "Rules": rules}),
+            );
+        }
+        wide.port(9000).wait_for_all("/", &["closed"]);
+        narrow.port(9000).wait_for_all("/", &["on-b"]);
+    }
+}
