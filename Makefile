@@ -8,7 +8,8 @@
 # make old-bugs    a part of it: puts old bugs back and checks that the simulation finds them
 # make bench    measures this project beside etcd, and writes the table into docs/benchmarks.md; CONSUL=PATH also beside that
 #               program of Consul; BENCH=cluster, core, million, dns, catalog or secure prints one part, and BENCH=large,
-#               production, agents or kube those that have a table of their own
+#               production, mesh, agents or kube those that have a table of their own; CONSUL_NOTE=TEXT says beside the
+#               figures how that Consul differs from a release
 # make profile  finds out which code servers run: `make images` then builds faster programs that need less memory. It takes
 #               a quarter of an hour, is for this machine's kind, and is worth repeating after changes of dependencies
 # make screenshots  takes the pictures of the documentation anew, with Chromium
@@ -97,11 +98,13 @@ test-all: lint docs test
 
 # The programs come first: tests of real processes start them from target/debug. Examples in documentation are no tests here,
 # and looking for them takes a minute: hence `--tests`.
+# If test-kube follows, its Kubernetes is installed while these tests wait. test-kube repeats an attempt that failed.
 test-local: prepare
 	$(TIMED) step "build programs" $(CARGO) build $(PROGRAMS)
 	$(TIMED) step "build tests" $(CARGO) test --workspace --locked --tests --no-run
 	CARGO=$(CARGO) $(TIMED) step "build release 0.2.0" tests/releases/build 0.2.0
 	tests/simulation/bugs/run check
+	$(call needs,test test-all test-kube,nice -n 19 tests/kube/testbed tools >/dev/null 2>&1 &)
 	$(CARGO) test --workspace --locked --tests $(RUNNER) -- $(TEST_OPTIONS)
 
 # KUBE_TESTS is passed on to the tests: KUBE_TESTS=admission runs those whose name holds it.

@@ -18,11 +18,8 @@ use crate::table::{Goal, Row, Who, median, row};
 use crate::usage::memory;
 use loads::{Load, Reader, beside};
 
-const CATALOG: LargeCatalog = LargeCatalog {
-    nodes: 10_000,
-    services: 2003,
-    instances: 100_000,
-};
+/// The environment variable with another number of instances, for a quick trial.
+pub(crate) const SIZE: &str = "BENCH_LARGE_INSTANCES";
 
 const ALL_CHECKS: &str = "/v1/health/state/any";
 const NAMES: &str = "/v1/catalog/services";
@@ -56,6 +53,16 @@ pub(crate) fn measure() -> Vec<Row> {
     rows.chain(scaling::measure()).collect()
 }
 
+fn catalog() -> LargeCatalog {
+    let instances = crate::setting(SIZE, 100_000) as usize;
+    assert!(instances >= 100, "{SIZE}={instances}: use 100 or more");
+    LargeCatalog {
+        nodes: instances / 10,
+        services: 2003,
+        instances,
+    }
+}
+
 /// A cluster whose server A leads and has the catalog.
 fn one_server(consul: Option<&str>, launcher: &[&str]) -> Cluster {
     let mut cluster = Cluster::new();
@@ -74,7 +81,7 @@ fn one_server(consul: Option<&str>, launcher: &[&str]) -> Cluster {
         &file.display().to_string(),
     ]);
     write_until_accepted(&[server.http()], "small");
-    CATALOG.register(server.http());
+    catalog().register(server.http());
     cluster
 }
 
@@ -140,7 +147,7 @@ fn figures(cluster: &Cluster) -> Vec<Measured> {
     let watching = |path, count| {
         [
             vec![Load::Watching(path); count],
-            vec![Load::Changing(CATALOG)],
+            vec![Load::Changing(catalog())],
         ]
         .concat()
     };

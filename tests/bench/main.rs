@@ -1,7 +1,8 @@
 //! Measures this project beside its peers and beside what kernel and disk take by themselves, in one run, and prints one table.
 //!
 //! `make bench` writes it into `docs/benchmarks.md`, too, without the goals. `BENCH=PART` chooses a part, and `CONSUL=PATH`
-//! measures that binary of Consul beside ours. Each part names its own settings. Progress is on stderr.
+//! measures that binary of Consul beside ours. `CONSUL_NOTE` is printed after its version, for a build that is no release.
+//! Each part names its own settings. Progress is on stderr.
 
 mod agents;
 mod catalog;
@@ -14,6 +15,7 @@ mod fleet;
 mod kube;
 mod large;
 mod limit;
+mod mesh;
 mod million;
 mod page;
 mod secure;
@@ -54,7 +56,7 @@ const TOGETHER: [Subject; 6] = [
 ];
 
 /// The parts that take longer or need a Kubernetes.
-const ALONE: [Subject; 4] = [
+const ALONE: [Subject; 5] = [
     (
         "large",
         "One server, 10,000 nodes, 100,000 instances",
@@ -66,16 +68,22 @@ const ALONE: [Subject; 4] = [
         "Agents at rest, each in a minute",
         agents::measure,
     ),
+    (
+        "mesh",
+        "Three servers, proxies with 10 upstreams each",
+        mesh::measure,
+    ),
     ("kube", "Kubernetes", kube::measure),
 ];
 
 /// Sections of the page: of the parts that run together, and of each of the others.
-const SECTIONS: [&str; 5] = [
+const SECTIONS: [&str; 6] = [
     "make bench",
     "BENCH=agents make bench",
     "BENCH=kube make bench",
     "BENCH=large make bench",
     "BENCH=production make bench",
+    "BENCH=mesh make bench",
 ];
 
 /// The section at the top of the page, with the headline figures of the parts that run together.
@@ -113,11 +121,20 @@ fn main() {
         programs.push(format!("etcd {}", core::etcd_version()));
     }
     if let Some(version) = consul.filter(|_| table::has(&parts, Who::Consul)) {
-        programs.push(format!("Consul {version}"));
+        programs.push(
+            match std::env::var("CONSUL_NOTE").unwrap_or_default().trim() {
+                "" => format!("Consul {version}"),
+                note => format!("Consul {version} ({note})"),
+            },
+        );
     }
     let about = page::describe(begun.elapsed(), programs);
     println!("{about}\n\n{}", table::render(&parts));
-    if let Some(section) = section(&part) {
+    // The page names the sizes.
+    let is_resized = [large::SIZE, mesh::SIZE]
+        .iter()
+        .any(|name| std::env::var_os(name).is_some());
+    if let Some(section) = section(&part).filter(|_| !is_resized) {
         publish(section, &about, &parts);
     }
     let rows = parts.iter().flat_map(|part| &part.rows);
@@ -163,6 +180,7 @@ fn section(part: &str) -> Option<&'static str> {
         "kube" => Some(SECTIONS[2]),
         "large" => Some(SECTIONS[3]),
         "production" => Some(SECTIONS[4]),
+        "mesh" => Some(SECTIONS[5]),
         _ => None,
     }
 }

@@ -47,6 +47,40 @@ impl Sub<&Usage> for Usage {
     }
 }
 
+/// The CPU time of each thread of a process at one moment. Unlike [`Usage`], a difference is right also if an idle thread ends.
+pub(crate) struct CpuMark {
+    pid: u32,
+    nanos_by_thread: BTreeMap<std::ffi::OsString, u64>,
+}
+
+impl CpuMark {
+    pub(crate) fn of(pid: u32) -> Self {
+        let tasks = fs::read_dir(format!("/proc/{pid}/task")).expect("a running process");
+        let times = tasks.flatten().filter_map(|task| {
+            let times = fs::read_to_string(task.path().join("schedstat")).ok()?;
+            Some((task.file_name(), times.split(' ').next()?.parse().ok()?))
+        });
+        Self {
+            pid,
+            nanos_by_thread: times.collect(),
+        }
+    }
+
+    /// CPU time since the mark, of the threads that run now.
+    pub(crate) fn used_since(&self) -> Duration {
+        let now = Self::of(self.pid).nanos_by_thread.into_iter();
+        let used = now.map(|(thread, nanos)| {
+            nanos.saturating_sub(
+                self.nanos_by_thread
+                    .get(&thread)
+                    .copied()
+                    .unwrap_or_default(),
+            )
+        });
+        Duration::from_nanos(used.sum())
+    }
+}
+
 /// Bytes written so far to the disk that temporary files are on, by whomever: the kernel counts for processes only what they
 /// make dirty in its cache, a page at a time. `None` where there is no disk of its own behind them.
 pub(crate) fn written_to_disk() -> Option<u64> {

@@ -5,14 +5,11 @@
 //! is on a node without a kubelet; its status is written here, and Kubernetes' own controller writes its EndpointSlice.
 
 use std::net::SocketAddr;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
-use tests::{
-    Http, Kube, Options, Process, Resource, TestEnv, binary, image, kubectl, resolve_at, wait_for,
-};
+use tests::{Http, Kube, Options, Resource, TestEnv, image, kubectl, resolve_at, wait_for};
 
 use crate::table::{Goal, Row, count, row};
 use crate::usage::memory;
@@ -33,16 +30,8 @@ pub(super) fn measure(services: u64) -> [Row; 4] {
         ..Default::default()
     };
     let env = TestEnv::with("sync", &options);
-    let mut command = Command::new(binary("operator"));
-    command.args([
-        "run",
-        "--namespace",
-        &env.namespace,
-        "--agent-image",
-        &image("agent"),
-    ]);
-    command.args(["--catalog-sync", "--agents", "direct", "--listen", LISTEN]);
-    let operator = Process::start("operator run", command);
+    let operator =
+        env.start_operator(&["--catalog-sync", "--agents", "direct", "--listen", LISTEN]);
     let mut spec = json!({
         "servers": 3, "dns": {"enabled": true},
         "gossip": {"enabled": true}, "tls": {"mode": "Generated"}, "acl": {"enabled": true},

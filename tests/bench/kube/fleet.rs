@@ -4,13 +4,12 @@
 mod agents;
 
 use std::collections::{BTreeMap, HashMap};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::{Kube, Options, Process, Resource, TestEnv, binary, wait_for};
+use tests::{Kube, Options, Process, Resource, TestEnv, wait_for};
 
 use self::agents::Fleet;
 use crate::table::{Goal, Row, row};
@@ -67,7 +66,13 @@ pub(super) fn measure(count: u64) -> [Row; 3] {
             }
         }
     });
-    let operator = operator(&env);
+    let operator = env.start_operator(&[
+        "--agents",
+        "direct",
+        "--leader-elect",
+        "--lease-namespace",
+        &env.namespace,
+    ]);
     for number in 0..count {
         let spec = json!({"servers": 3, "nodeSelector": {NOWHERE: "true"}});
         env.apply(&format!("f{number}"), spec);
@@ -84,17 +89,6 @@ pub(super) fn measure(count: u64) -> [Row; 3] {
     stop.store(true, Ordering::Relaxed);
     kubelet.join().expect("the pods were started");
     rows
-}
-
-fn operator(env: &TestEnv) -> Process {
-    let mut command = Command::new(binary("operator"));
-    command
-        .args(["run", "--namespace", &env.namespace])
-        .args(["--agent-image", &tests::image("agent")])
-        .args(["--agents", "direct", "--leader-elect"])
-        .args(["--lease-namespace", &env.namespace])
-        .args(["--listen", "127.0.0.1:0"]);
-    Process::start("operator run", command)
 }
 
 fn ready(env: &TestEnv) -> u64 {
