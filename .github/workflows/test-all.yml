@@ -16,7 +16,7 @@ jobs:
           # The release before this one is built from its commit.
           fetch-depth: 0
       # For Consul, Traefik and OpenTofu from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       # Some tests need network namespaces and small file systems of their own, hence root.

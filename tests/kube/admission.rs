@@ -50,6 +50,16 @@ fn every_invalid_cluster_is_refused_with_a_sentence_that_names_the_field() {
             json!({"config": {"retry_join": ["10.0.0.1"]}}),
             &["config", "retry_join"],
         ),
+        (
+            "c",
+            json!({"mesh": {}, "extraArgs": ["-hcl=ports { GRPC = 9502 }"]}),
+            &["mesh sets the gRPC ports"],
+        ),
+        (
+            "c",
+            json!({"mesh": {}, "externalAccess": {"type": "HostPort", "clientGossipPort": 8502}}),
+            &["mesh uses port 8502"],
+        ),
         ("c", json!({"image": ""}), &["image", "at least 1"]),
         ("c", json!({"domain": ""}), &["domain"]),
         (
@@ -317,4 +327,29 @@ fn every_sample_is_accepted() {
         count += 1;
     }
     assert!(count >= 3, "{count} samples");
+}
+
+#[test]
+fn every_sample_requests_cpu_and_memory_for_its_agents() {
+    let mut count = 0;
+    for sample in std::fs::read_dir(source_path("deploy/samples")).expect("samples") {
+        let path = sample.expect("readable").path();
+        let text = std::fs::read_to_string(&path).expect("readable");
+        for document in text.split("\n---\n") {
+            let object: Value = serde_yaml::from_str(document).expect("YAML");
+            if object["kind"] != "ConsulCluster" {
+                continue;
+            }
+            let spec = &object["spec"];
+            let has_clients = spec["clients"].as_u64() > Some(0) || spec["clientDaemonSet"] == true;
+            let clients = has_clients.then_some(&spec["clientPods"]);
+            for pods in clients.into_iter().chain([spec]) {
+                let requests = &pods["resources"]["requests"];
+                let is_set = !requests["cpu"].is_null() && !requests["memory"].is_null();
+                assert!(is_set, "{}: {pods}", path.display());
+            }
+            count += 1;
+        }
+    }
+    assert!(count >= 3, "{count} clusters");
 }

@@ -6,7 +6,9 @@ use std::net::UdpSocket;
 use serde_json::{Value, json};
 use tests::{Kube, Resource, TestEnv, wait_for};
 
+use crate::bad_days::run;
 use crate::s3::{self, KEY, SECRET};
+use crate::webhook;
 
 pub(crate) fn put(env: &TestEnv, pod: &str, key: &str) {
     let path = Kube::agent_path(&env.namespace, pod, &format!("/v1/kv/{key}"));
@@ -73,8 +75,81 @@ fn a_snapshot_on_a_claim_restores_its_cluster_and_starts_a_new_one() {
     }
 }
 
+#[test]
+#[ignore = "make test-all"]
+fn jobs_have_the_settings_of_the_spec_and_complete_beside_an_injected_sidecar() {
+    let env = TestEnv::new("injected");
+    let pods = webhook::inject(&env, |_| {
+        // It runs until its pod is deleted.
+        let sidecar = webhook::container("proxy", &["monitor", "-http-addr=c:8500"]);
+        json!([{"op": "add", "path": "/spec/containers/0", "value": sidecar}])
+    });
+    let jobs = json!({
+        "labels": {"inject": "true"},
+        "annotations": {"example.com/proxy": "small"},
+        "env": [{"name": "HTTPS_PROXY", "value": "http://proxy:3128"}],
+        "resources": {"requests": {"memory": "99Mi"}},
+    });
+    env.apply("c", json!({"servers": 1, "jobs": jobs}));
+    env.claim("keep");
+    env.wait_ready("c");
+    put(&env, "c-server-0", "before");
+    let complete = |resource: Resource, kind: &str, spec: Value| {
+        env.make(resource, kind, "now", &spec);
+        env.wait_phase_of(resource, "now", "Completed");
+        let pod = pods.try_iter().last().expect("the pod has the label");
+        assert_eq!(pod["metadata"]["annotations"], jobs["annotations"]);
+        let agent = &pod["spec"]["containers"][0];
+        assert_eq!(agent["resources"], jobs["resources"]);
+        let variables = agent["env"].as_array().expect("a list");
+        assert!(variables.contains(&jobs["env"][0]), "{agent}");
+    };
+    let spec = json!({"cluster": "c", "destination": claim_destination()});
+    complete(Resource::SNAPSHOTS, "ConsulSnapshot", spec);
+    wait_for("no sidecar is left running", || {
+        let left = env.kube.list(Resource::PODS, &env.namespace, "inject=true");
+        left.is_empty().then_some(()).ok_or(left.len())
+    });
+    put(&env, "c-server-0", "after");
+    let spec = json!({"cluster": "c", "source": {"snapshot": "now"}});
+    complete(Resource::RESTORES, "ConsulRestore", spec);
+    assert!(has(&env, "c-server-0", "before") && !has(&env, "c-server-0", "after"));
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_quota_that_refuses_the_job_of_restore_from_is_reported() {
+    let env = TestEnv::new("restore-quota");
+    env.apply("c", json!({"servers": 1}));
+    env.claim("keep");
+    env.wait_ready("c");
+    put(&env, "c-server-0", "before");
+    let spec = json!({"cluster": "c", "destination": claim_destination()});
+    env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &spec);
+    env.wait_phase_of(Resource::SNAPSHOTS, "now", "Completed");
+
+    // Enough for the operator and the servers of both clusters.
+    run(
+        &env,
+        "kubectl create quota pods --hard=pods=3\nkubectl wait quota/pods --for=jsonpath={.status.used.pods}=2 --timeout=10m",
+    );
+    let spec = json!({"servers": 1, "restoreFrom": {"snapshot": "now"}});
+    env.apply("d", spec);
+    wait_for("the status names the quota", || {
+        let status = env.get("d").map_err(|e| e.to_string())?["status"].take();
+        let message = status["restored"]["message"].to_string();
+        let is_named = message.contains("exceeded quota");
+        is_named.then_some(()).ok_or(status.to_string())
+    });
+    assert!(!env.ready_now("d"));
+    run(&env, "kubectl delete quota pods");
+    let cluster = env.wait_ready("d");
+    assert_eq!(cluster["status"]["restored"]["phase"], "Completed");
+    assert!(has(&env, "d-server-0", "before"));
+}
+
 /// The address at which pods reach this machine: the source address for packets to a node.
-fn own_address(env: &TestEnv) -> String {
+pub(crate) fn own_address(env: &TestEnv) -> String {
     let nodes = env.node_addresses();
     let node = nodes.first().expect("a node has an address");
     let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
@@ -104,32 +179,22 @@ fn a_snapshot_on_s3_starts_a_new_cluster() {
     env.apply("c", json!({"servers": 1}));
     env.wait_ready("c");
     put(&env, "c-server-0", "before");
-    let to = |bucket: &str, credentials: &str| {
+    let to = |credentials: &str| {
         json!({"cluster": "c", "destination": {"s3": {
-            "bucket": bucket, "prefix": "a", "endpoint": format!("http://{endpoint}"), "credentialsSecret": credentials,
+            "bucket": "keep", "prefix": "a", "endpoint": format!("http://{endpoint}"), "credentialsSecret": credentials,
         }}})
     };
-    // A failure is reported with the message of the storage.
-    for (name, bucket, credentials, expected) in [
-        ("refused", "keep", "wrong", "SignatureDoesNotMatch"),
-        ("nowhere", "other", "keys", "there is no bucket \"other\""),
-    ] {
-        env.make(
-            Resource::SNAPSHOTS,
-            "ConsulSnapshot",
-            name,
-            &to(bucket, credentials),
-        );
-        let status = env.wait_phase_of(Resource::SNAPSHOTS, name, "Failed");
-        let message = status["message"].as_str().unwrap_or_default();
-        assert!(message.contains(expected), "{name}: {status}");
-    }
+    // A failure is reported with the message of the storage. One is enough: each waits for the retries of its Job.
     env.make(
         Resource::SNAPSHOTS,
         "ConsulSnapshot",
-        "now",
-        &to("keep", "keys"),
+        "refused",
+        &to("wrong"),
     );
+    let status = env.wait_phase_of(Resource::SNAPSHOTS, "refused", "Failed");
+    let message = status["message"].as_str().unwrap_or_default();
+    assert!(message.contains("SignatureDoesNotMatch"), "{status}");
+    env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &to("keys"));
     let status = env.wait_phase_of(Resource::SNAPSHOTS, "now", "Completed");
     let location = status["location"].as_str().unwrap_or_default();
     let file = location

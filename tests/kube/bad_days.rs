@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{Options, Resource, TestEnv, kubectl, source_path, testbed, wait_for};
+use tests::{Kube, Options, Resource, TestEnv, kubectl, source_path, testbed, wait_for};
 
 use crate::backup::{claim_destination, has, put};
 
@@ -263,4 +263,97 @@ fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
     wait_reason(&env, Resource::CLUSTERS, "c", "Stuck");
     follow("Replace a local volume");
     assert!(has(&env, server, "before"));
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn two_dead_nodes_of_three_are_named_and_the_survivor_recovers() {
+    let first = kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]);
+    let control_plane = first.expect("a node");
+    let selector = format!("nodeSelector.kubernetes\\.io/hostname={control_plane}");
+    let options = Options {
+        helm: vec!["--set".to_owned(), selector],
+        exclusive: true,
+        ..Default::default()
+    };
+    let env = TestEnv::with("dead-nodes", &options);
+    env.apply("c", json!({"servers": 3}));
+    env.wait_ready("c");
+    env.wait_pods_ready("c", 3);
+    let text = |value: &Value| value.as_str().expect("a text").to_owned();
+    let place = |pod: &Value| {
+        (
+            text(&pod["metadata"]["name"]),
+            text(&pod["spec"]["nodeName"]),
+        )
+    };
+    let (survivors, victims): (Vec<_>, Vec<_>) =
+        (env.servers("c").iter().map(place)).partition(|(_, node)| *node == control_plane);
+    let [(survivor, _)] = &survivors[..] else {
+        panic!("three nodes, with a server on each: {victims:?}");
+    };
+    // The harder case: without its followers, a leader still says that it leads.
+    let own = env.kube.agent(&env.namespace, survivor, "/v1/agent/self");
+    let id = text(&own.expect("an answer")["Config"]["NodeID"]);
+    let transfer = format!("/v1/operator/raft/transfer-leader?id={id}");
+    let transfer = Kube::agent_path(&env.namespace, survivor, &transfer);
+    wait_for("the survivor leads", || match env.leader("c", 3) {
+        Some(leader) if leader == *survivor => Ok(()),
+        _ => Err(format!(
+            "{:?}",
+            env.kube
+                .raw("POST", &transfer, b"")
+                .map(|reply| reply.status)
+        )),
+    });
+    put(&env, survivor, "before");
+
+    let disconnect = |(_, node): &(String, String)| {
+        testbed(&["disconnect", node]).expect("disconnected");
+        Disconnected(node.clone())
+    };
+    let _until_the_end: Vec<_> = victims.iter().map(disconnect).collect();
+    let named = format!(
+        "the nodes of {}, {} are not reporting",
+        victims[0].0, victims[1].0
+    );
+    wait_for("both servers are named", || {
+        let stalled = env.condition("c", "Stalled", "True").unwrap_or_default();
+        let is_named = stalled["message"].to_string().contains(&named);
+        (is_named && stalled["reason"] == "QuorumLost")
+            .then_some(())
+            .ok_or(stalled.to_string())
+    });
+    env.wait_condition("c", "Available", "False");
+
+    for (server, _) in &victims {
+        for heading in ["Move the server", "Replace a local volume"] {
+            // Without a majority, the cluster is neither Available nor Ready.
+            let commands = block("docs/dead-node.md", heading);
+            for command in commands
+                .lines()
+                .filter(|line| !line.contains("kubectl wait"))
+            {
+                // The StatefulSet creates a deleted pod again.
+                wait_for("the pod exists", || {
+                    env.kube.get(&Resource::PODS.one(&env.namespace, server))
+                });
+                run(&env, &command.replace("three-servers-server-2", server));
+            }
+        }
+    }
+    let token = wait_for("a recovery is offered", || {
+        // The code changes when no server is on a dead node any longer.
+        let stalled = env.condition("c", "Stalled", "True").unwrap_or_default();
+        let message = stalled["message"].to_string();
+        match stalled["reason"] == "QuorumLost" && !message.contains("not reporting") {
+            true => env.recovery_token("c"),
+            false => Err(message),
+        }
+    });
+    env.apply("c", json!({"servers": 3, "recovery": {"token": token}}));
+    env.wait_ready("c");
+    for (server, _) in &victims {
+        assert!(has(&env, server, "before"));
+    }
 }

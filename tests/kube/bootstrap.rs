@@ -139,6 +139,7 @@ fn three_servers_form_a_cluster() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn five_servers_form_a_cluster() {
     check_bootstrap(5);
 }
@@ -201,6 +202,7 @@ fn a_bootstrap_survives_killing_the_operator_at_every_step() {
 
 /// A second operator takes over when the leading one is killed.
 #[test]
+#[ignore = "make test-all"]
 fn a_second_operator_continues_the_bootstrap() {
     let env = TestEnv::with(
         "two-operators",

@@ -1,16 +1,13 @@
-//! The chart and the plain manifests.
+//! The chart and the plain manifests. `all_namespaces.rs` installs them.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::{Map, Value, json};
-use tests::{
-    CRDS, Kube, Options, Resource, TestEnv, binary, image, kubectl, source_path, wait_for,
-};
+use tests::{Kube, Options, TestEnv, binary, image, kubectl, source_path};
 
 const CHART: &str = "charts/consulcluster-operator";
-const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// Values that enable monitoring. These objects need the CRDs of the Prometheus Operator, so they are linted and their
 /// text is checked, but they are not installed.
@@ -27,7 +24,7 @@ const VARIANTS: [&str; 5] = [
      image.digest=sha256:0123456789012345678901234567890123456789012345678901234567890123",
 ];
 
-fn run(command: &mut Command) -> Result<String, String> {
+pub(crate) fn run(command: &mut Command) -> Result<String, String> {
     let output = command
         .output()
         .unwrap_or_else(|e| panic!("{command:?}: {e}"));
@@ -201,7 +198,7 @@ fn roles_for_users_come_with_the_definitions_unless_a_value_says_otherwise() {
 }
 
 /// Splits a rule into single permissions, so that their grouping does not matter.
-fn permissions_of(rule: &Value) -> Vec<String> {
+pub(crate) fn permissions_of(rule: &Value) -> Vec<String> {
     let texts = |of: &str| -> Vec<String> {
         let list = rule[of].as_array().into_iter().flatten();
         list.filter_map(|text| text.as_str().map(str::to_owned))
@@ -377,7 +374,7 @@ fn collect_definitions(name: &str, all: &Map<String, Value>, needed: &mut Map<St
 }
 
 /// `deploy/install.yaml` for another namespace, with the images under test.
-fn install_manifest(namespace: &str) -> String {
+pub(crate) fn install_manifest(namespace: &str) -> String {
     let text = std::fs::read_to_string(source_path("deploy/install.yaml")).expect("a manifest");
     let mut text = text.replace("consulcluster-system", namespace);
     for program in ["operator", "agent"] {
@@ -387,132 +384,4 @@ fn install_manifest(namespace: &str) -> String {
         text = text.replace(&published, &image(program));
     }
     text
-}
-
-/// The chart is installed for all namespaces, tested, upgraded and uninstalled. The resource and its cluster remain, and the
-/// operator of the plain manifest takes over.
-#[test]
-fn the_chart_installs_upgrades_and_uninstalls() {
-    let env = TestEnv::with(
-        "chart",
-        &Options {
-            exclusive: true,
-            no_operator: true,
-            ..Default::default()
-        },
-    );
-    let adopt = |key: &str, map: Value| {
-        let mut metadata = json!({});
-        metadata[key] = map;
-        for name in CRDS {
-            let crd = format!("{CRD}/{name}.consulcluster.dev");
-            env.kube
-                .patch(&crd, &json!({ "metadata": metadata }))
-                .expect("patched");
-        }
-    };
-    // As the chart's README describes it for CRDs that exist already.
-    adopt(
-        "annotations",
-        json!({
-            "meta.helm.sh/release-name": "consulcluster-operator",
-            "meta.helm.sh/release-namespace": env.namespace,
-        }),
-    );
-    adopt("labels", json!({"app.kubernetes.io/managed-by": "Helm"}));
-    let all_namespaces = |more: &str| -> Vec<String> {
-        let values = format!("watchNamespace=,crds.install=true{more}");
-        ["--set", &values, "--wait", "--timeout", "10m"]
-            .map(str::to_owned)
-            .to_vec()
-    };
-    env.helm("install", &all_namespaces(""));
-    run(Command::new("helm").args([
-        "test",
-        "consulcluster-operator",
-        "--timeout",
-        "10m",
-        "--namespace",
-        &env.namespace,
-    ]))
-    .unwrap_or_else(|message| panic!("helm test: {message}"));
-    for (role, verb) in [("view", "list"), ("edit", "create"), ("admin", "create")] {
-        wait_for(&format!("{role} includes the custom resources"), || {
-            let path = format!("/apis/rbac.authorization.k8s.io/v1/clusterroles/{role}");
-            let found = env.kube.get(&path).expect("a role of Kubernetes");
-            let mut rules = found["rules"].as_array().into_iter().flatten();
-            let wanted = format!("{verb} consulcluster.dev/consulrestores null");
-            let is_granted = rules.any(|rule| permissions_of(rule).contains(&wanted));
-            is_granted.then_some(()).ok_or(found["rules"].to_string())
-        });
-    }
-    env.apply("c", json!({"servers": 1}));
-    let before = env.wait_ready("c");
-    let uids = env.server_uids("c");
-
-    env.helm(
-        "upgrade",
-        &all_namespaces(",replicas=2,podDisruptionBudget.enabled=true"),
-    );
-    assert_eq!(env.operators().len(), 2);
-    env.wait_ready("c");
-    assert_eq!(
-        env.server_uids("c"),
-        uids,
-        "an upgrade of the operator restarts no server"
-    );
-
-    run(Command::new("helm").args([
-        "uninstall",
-        "consulcluster-operator",
-        "--wait",
-        "--namespace",
-        &env.namespace,
-    ]))
-    .unwrap_or_else(|message| panic!("helm uninstall: {message}"));
-    wait_for("the operator is gone", || {
-        let left = env
-            .kube
-            .list(Resource::DEPLOYMENTS, &env.namespace, "")
-            .len();
-        (left == 0).then_some(()).ok_or(left)
-    });
-    let after = env.get("c").expect("the resource and the cluster are kept");
-    assert_eq!(before["metadata"]["uid"], after["metadata"]["uid"]);
-    assert_eq!(
-        env.server_uids("c"),
-        uids,
-        "the servers keep running without an operator"
-    );
-
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let file = folder.path().join("install.yaml");
-    std::fs::write(&file, install_manifest(&env.namespace)).expect("written");
-    let file = file.to_str().expect("text");
-    // Either kind of apply works, also over the other one and over itself.
-    for kind in ["true", "true", "false", "false", "true"] {
-        kubectl(&["apply", &format!("--server-side={kind}"), "-f", file])
-            .unwrap_or_else(|message| panic!("--server-side={kind}: {message}"));
-    }
-    let deployment = "deployment/consulcluster-operator";
-    kubectl(&[
-        "rollout",
-        "status",
-        deployment,
-        "--timeout=10m",
-        "--namespace",
-        &env.namespace,
-    ])
-    .unwrap_or_else(|message| panic!("{deployment}: {message}"));
-    // Something for the new operator to do.
-    env.apply("c", json!({"servers": 1, "clients": 1}));
-    env.wait_ready("c");
-    assert_eq!(
-        env.server_uids("c"),
-        uids,
-        "the operator restarts no server"
-    );
-    // These belong to no namespace, and the chart of another test would refuse to replace them.
-    let roles = "clusterroles,clusterrolebindings";
-    kubectl(&["delete", roles, "consulcluster-operator"]).expect("deleted");
 }

@@ -30,8 +30,12 @@ fn evict(env: &TestEnv, pod: &Value) -> usize {
 
 #[test]
 fn draining_all_nodes_keeps_the_quorum() {
+    let nodes =
+        kubectl(&["get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"]).expect("nodes");
+    let nodes: Vec<&str> = nodes.split_whitespace().collect();
     let options = Options {
-        exclusive: true,
+        // With one node, only the pods of this test are evicted.
+        exclusive: nodes.len() > 1,
         ..Default::default()
     };
     let env = TestEnv::with("drained", &options);
@@ -47,13 +51,6 @@ fn draining_all_nodes_keeps_the_quorum() {
     );
     let writers = Writers::start(&env.kube, &env.namespace, "c", 3);
     writers.wait_for_progress(100);
-    let nodes = env.kube.get("/api/v1/nodes").expect("nodes")["items"].clone();
-    let nodes: Vec<&str> = nodes
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|node| node["metadata"]["name"].as_str())
-        .collect();
     let mut rejected = 0;
     if nodes.len() == 1 {
         // The pods have no other node, so this one must stay schedulable.

@@ -103,10 +103,11 @@ macro_rules! fault_tests {
     )*};
 }
 
-// The first tier has each fault and each phase once.
+// The first tier has each fault once. `operator/tests/kube` injects them in every round of a bootstrap.
 fault_tests! {
     #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_it_forms_the_cluster: "pod", "Bootstrapping", Fault::Pod;
+    #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_others_start: "pod", "Expanding", Fault::Pod;
     #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_others_join: "pod", "Joining", Fault::Pod;
@@ -119,6 +120,7 @@ fault_tests! {
     bootstrap_survives_killing_container_0_while_it_forms_the_cluster: "container", "Bootstrapping", Fault::Container;
     #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_others_start: "container", "Expanding", Fault::Container;
+    #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_others_join: "container", "Joining", Fault::Container;
     #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_replication_is_verified: "container", "Verifying", Fault::Container;
@@ -127,6 +129,7 @@ fault_tests! {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn losing_volume_0_while_it_forms_never_starts_a_second_bootstrap() {
     first_server_loses_its_volume("Bootstrapping");
 }
@@ -137,6 +140,7 @@ fn losing_volume_0_while_others_start_never_starts_a_second_bootstrap() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn losing_volume_0_while_others_join_never_starts_a_second_bootstrap() {
     first_server_loses_its_volume("Joining");
 }

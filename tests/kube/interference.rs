@@ -1,16 +1,11 @@
 //! People and controllers that get in the operator's way. Each test takes a minute or more, mostly waiting.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
-use tests::{
-    Invariants, Kube, Options, Process, Resource, TestEnv, binary, image, kubectl, source_path,
-    wait_for,
-};
+use tests::{Invariants, Kube, Options, Resource, TestEnv, kubectl, source_path, wait_for};
 
 use crate::backup::{has, put};
 use crate::bad_days::{block, run, wait_reason};
-use crate::secure::{secret_value, with_security};
+use crate::secure::{get_with_token, secret_value, wait_until_secured, with_security};
 
 fn wait_status_with(env: &TestEnv, part: &str) -> String {
     wait_for(&format!("the status contains {part:?}"), || {
@@ -74,6 +69,10 @@ fn an_older_copy_of_the_secret_is_reported_with_a_remedy_that_works() {
     let pods = env.server_uids("c");
     run(&env, "kubectl delete pod c-server-0");
     env.wait_replaced("c", &pods);
+    env.wait_condition("c", "Available", "True");
+    wait_until_secured(&env);
+    let token = secret_value(&env, "c-security", "token").expect("a token");
+    get_with_token(&env, "c-server-0", "/v1/acl/token/self", &token).expect("the token works");
 }
 
 #[test]
@@ -135,17 +134,7 @@ fn a_spec_that_changes_during_the_bootstrap_gives_one_cluster() {
 #[ignore = "make test-all"]
 fn a_second_operator_is_reported() {
     let env = TestEnv::new("twice");
-    let mut command = Command::new(binary("operator"));
-    command.args([
-        "run",
-        "--namespace",
-        &env.namespace,
-        "--agent-image",
-        &image("agent"),
-        "--listen",
-        "127.0.0.1:0",
-    ]);
-    let _second = Process::start("operator run", command);
+    let _second = env.start_operator(&[]);
     env.apply("c", json!({"servers": 3}));
     wait_for("the Event", || {
         let events = env.events("c");

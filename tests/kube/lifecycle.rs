@@ -86,11 +86,13 @@ fn a_cluster_deleted_while_it_forms_leaves_only_its_volumes() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_cluster_deleted_while_others_join_leaves_only_its_volumes() {
     delete_in_phase("Joining");
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_cluster_deleted_while_its_first_server_is_replaced_leaves_only_its_volumes() {
     delete_in_phase("Rotating");
 }

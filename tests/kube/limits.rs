@@ -59,6 +59,7 @@ fn an_exceeded_quota_is_reported_until_it_is_raised() {
 
 /// The budget allows the eviction of one server, and of the next one only after the first is a caught-up voter again.
 #[test]
+#[ignore = "make test-all"]
 fn one_server_is_evicted_at_a_time() {
     let env = TestEnv::new("evicted");
     env.apply("c", json!({"servers": 3}));

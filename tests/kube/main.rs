@@ -2,6 +2,7 @@
 //! need a `KUBECONFIG`; `tests/kube/testbed` creates a cluster.
 
 mod admission;
+mod all_namespaces;
 mod backup;
 mod bad_days;
 mod bootstrap;
@@ -25,3 +26,4 @@ mod second_bootstrap;
 mod secure;
 mod tutorial;
 mod volumes;
+mod webhook;

@@ -1,9 +1,7 @@
 //! Leader election of the operator, and an operator outside of the cluster.
 
-use std::process::Command;
-
 use serde_json::json;
-use tests::{Options, Process, Resource, TestEnv, Watch, binary, wait_for};
+use tests::{Options, Resource, TestEnv, Watch, wait_for};
 
 /// On SIGTERM, as in an upgrade, the operator releases its Lease, so that the next one need not wait until it expires.
 #[test]
@@ -56,12 +54,7 @@ fn an_operator_outside_of_the_cluster_forms_a_cluster() {
             ..Default::default()
         },
     );
-    let mut command = Command::new(binary("operator"));
-    command
-        .args(["run", "--namespace", &env.namespace])
-        .args(["--agent-image", &tests::image("agent")])
-        .args(["--listen", "127.0.0.1:0"]);
-    let operator = Process::start("operator run", command);
+    let operator = env.start_operator(&[]);
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");
     operator.kill();

@@ -193,10 +193,13 @@ fn services_policies_and_sidecars_follow_the_spec() {
     let annotations = &closed["metadata"]["annotations"];
     assert_eq!(*annotations, json!({"example.com/cloud": "1"}));
 
+    let budget = Resource::BUDGETS.one(&env.namespace, "c-server");
+    env.kube.get(&budget).expect("the budget");
+    spec["disruptionBudget"] = json!(false);
     spec["dns"] = json!({"enabled": false});
     spec["networkPolicy"] = json!(false);
     env.apply("c", spec.clone());
-    for path in [service("c-dns"), policy] {
+    for path in [service("c-dns"), policy, budget] {
         wait_for(&format!("{path} is deleted"), || {
             match env.kube.get(&path) {
                 Ok(_) => Err("it still exists".to_owned()),

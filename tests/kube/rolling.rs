@@ -119,6 +119,7 @@ fn the_operator_of_the_release_before_is_upgraded_after_the_agents() {
 
 /// The restart of a follower only fails writes that were sent to itself.
 #[test]
+#[ignore = "make test-all"]
 fn a_follower_restart_fails_no_write_at_other_servers() {
     let (env, rules, watch) = start_three_servers("follower");
     let leader = env.leader("c", 3).expect("there is a leader");
@@ -150,7 +151,7 @@ fn a_follower_restart_fails_no_write_at_other_servers() {
     rules.finish();
 }
 
-/// `kubectl scale` changes `spec.servers` and is subject to its validation.
+/// `kubectl scale` changes `spec.servers` and is subject to its validation. `lifecycle.rs` scales further, and down.
 #[test]
 fn kubectl_scale_changes_the_number_of_servers() {
     let env = TestEnv::new("kubectl-scale");
@@ -169,23 +170,21 @@ fn kubectl_scale_changes_the_number_of_servers() {
             &env.namespace,
         ])
     };
-    for servers in [3, 5, 3] {
-        scale(servers).unwrap_or_else(|message| panic!("{servers}: {message}"));
-        let object = env.wait_ready("c");
-        assert_eq!(object["status"]["voters"], servers, "{object:#}");
-        // `kubectl scale` and autoscalers read this subresource.
-        let path = format!("{}/scale", Resource::CLUSTERS.one(&env.namespace, "c"));
-        let read = env.kube.get(&path).expect("the subresource");
-        assert_eq!(read["status"]["replicas"], servers, "{read:#}");
-        let selector = read["status"]["selector"].as_str().expect("a selector");
-        let selected: Vec<Value> = env.kube.list(
-            Resource::PODS,
-            &env.namespace,
-            &selector.replace('=', "%3D"),
-        );
-        assert_eq!(selected.len(), servers, "{selector}");
-        load.wait_for_progress(10);
-    }
+    scale(3).expect("it is accepted");
+    let object = env.wait_ready("c");
+    assert_eq!(object["status"]["voters"], 3, "{object:#}");
+    // `kubectl scale` and autoscalers read this subresource.
+    let path = format!("{}/scale", Resource::CLUSTERS.one(&env.namespace, "c"));
+    let read = env.kube.get(&path).expect("the subresource");
+    assert_eq!(read["status"]["replicas"], 3, "{read:#}");
+    let selector = read["status"]["selector"].as_str().expect("a selector");
+    let selected: Vec<Value> = env.kube.list(
+        Resource::PODS,
+        &env.namespace,
+        &selector.replace('=', "%3D"),
+    );
+    assert_eq!(selected.len(), 3, "{selector}");
+    load.wait_for_progress(10);
     for (invalid, expected) in [(4, "must be 1, 3, 5 or 7"), (7, "at most two at a time")] {
         let message = scale(invalid).expect_err("it is accepted");
         assert!(message.contains(expected), "{invalid}: {message}");

@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 use tests::{Kube, Resource, TestEnv, Writers, binary, kubectl, longest_gap, wait_for};
 
@@ -33,7 +35,7 @@ pub(crate) fn secret_value(env: &TestEnv, secret: &str, key: &str) -> Result<Str
 }
 
 /// Waits until gossip encryption, TLS and ACLs are fully enabled and no change is in progress.
-fn wait_until_secured(env: &TestEnv) -> Value {
+pub(crate) fn wait_until_secured(env: &TestEnv) -> Value {
     wait_for("gossip, TLS and ACLs are enabled", || {
         let cluster = env.get("c").map_err(|e| e.to_string())?;
         let security = &cluster["status"]["security"];
@@ -374,4 +376,92 @@ fn security_can_be_enabled_on_a_running_cluster() {
             .then_some(())
             .ok_or(service.to_string())
     });
+}
+
+/// Whether the servers' certificate is valid for the Service in this DNS domain.
+fn is_certified_in(env: &TestEnv, domain: &str) -> bool {
+    let der = CertificateDer::from_pem_slice(secret(env, "server.crt").as_bytes()).expect("PEM");
+    let certificate = webpki::EndEntityCert::try_from(&der).expect("a certificate");
+    let name = format!("c.{}.svc.{domain}", env.namespace);
+    let name = name.try_into().expect("a DNS name");
+    certificate.verify_is_valid_for_subject_name(&name).is_ok()
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn certificates_follow_the_cluster_domain_without_a_restart() {
+    let env = TestEnv::new("domain");
+    let mut spec = with_security(json!({"servers": 1}));
+    env.apply("c", spec.clone());
+    env.wait_ready("c");
+    let before = env.server_uids("c");
+    assert!(is_certified_in(&env, "cluster.local"));
+    spec["tls"]["clusterDomain"] = json!("k8s.example");
+    env.apply("c", spec);
+    wait_for("the certificate has the new domain", || {
+        let is_issued = is_certified_in(&env, "k8s.example");
+        is_issued.then_some(()).ok_or("not yet")
+    });
+    wait_until_secured(&env);
+    env.wait_ready("c");
+    assert!(!is_certified_in(&env, "cluster.local"));
+    assert_eq!(env.server_uids("c"), before);
+}
+
+fn authority(name: &str) -> rcgen::CertifiedIssuer<'static, rcgen::KeyPair> {
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, name);
+    let key = rcgen::KeyPair::generate().expect("a key");
+    rcgen::CertifiedIssuer::self_signed(params, key).expect("a CA")
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
+    let env = TestEnv::new("own-ca");
+    let (first, second) = (authority("first"), authority("second"));
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let names = ["server.dc1.consul", "localhost"].map(str::to_owned);
+    let mut params = rcgen::CertificateParams::new(names).expect("DNS names");
+    params.extended_key_usages = vec![
+        rcgen::ExtendedKeyUsagePurpose::ServerAuth,
+        rcgen::ExtendedKeyUsagePurpose::ClientAuth,
+    ];
+    let certificate = params.signed_by(&key, &first).expect("a certificate");
+    let own = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "mine"},
+        "stringData": {"ca.crt": first.pem(), "tls.crt": certificate.pem(), "tls.key": key.serialize_pem()},
+    });
+    let list = Resource::SECRETS.list(&env.namespace);
+    env.kube.create(&list, &own).expect("a Secret");
+    let tls = json!({"mode": "Secret", "secretRef": {"name": "mine"}});
+    env.apply(
+        "c",
+        json!({"servers": 1, "tls": tls, "gossip": {}, "acl": {}}),
+    );
+    env.wait_ready("c");
+    let before = env.server_uids("c");
+
+    let both = json!({"stringData": {"ca.crt": first.pem() + &second.pem()}});
+    let path = Resource::SECRETS.one(&env.namespace, "mine");
+    env.kube.patch(&path, &both).expect("a second CA");
+    // Secrets are not watched. A change of the resource saves the wait for the next periodic reconcile.
+    let touched = json!({"metadata": {"annotations": {"touched": "once"}}});
+    let path = Resource::CLUSTERS.one(&env.namespace, "c");
+    env.kube.patch(&path, &touched).expect("an annotation");
+    for (name, key) in [("c-security", "ca.crt"), ("c-server-secure", "ca.pem")] {
+        wait_for(&format!("{name} has the second CA"), || {
+            let found = secret_value(&env, name, key)?;
+            found
+                .contains(second.pem().trim())
+                .then_some(())
+                .ok_or(found)
+        });
+    }
+    wait_until_secured(&env);
+    env.wait_ready("c");
+    assert_eq!(env.server_uids("c"), before);
 }

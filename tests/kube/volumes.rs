@@ -1,7 +1,10 @@
-//! Volume expansion of a running cluster, which has the name of another application in its namespace.
+//! Volume expansion of a running cluster, which has the name of another application in its namespace, and a full
+//! volume.
 
 use serde_json::{Value, json};
-use tests::{KubeLoad, Resource, TestEnv, wait_for};
+use tests::{Kube, KubeLoad, Resource, TestEnv, wait_for};
+
+use crate::webhook;
 
 fn spec(servers: usize, size: &str) -> Value {
     json!({"servers": servers, "storage": {"size": size}})
@@ -123,4 +126,50 @@ fn volumes_are_expanded_without_a_restart() {
         });
     }
     assert_eq!(other_application(&env), others);
+}
+
+/// The patch that mounts a small tmpfs in place of the data volume. The test bed's volumes have no size limit.
+fn small_data_volume(pod: &Value) -> Value {
+    // The bootstrap replaces the pod of server 0, which would lose its tmpfs.
+    if !["c-server-1", "c-server-2"]
+        .map(Value::from)
+        .contains(&pod["metadata"]["name"])
+    {
+        return json!([]);
+    }
+    let mut spec = pod["spec"].clone();
+    let mounts = spec["containers"][0]["volumeMounts"].as_array_mut();
+    for mount in mounts.into_iter().flatten() {
+        if mount["name"] == "data" {
+            mount["name"] = json!("small");
+        }
+    }
+    let small = json!({"name": "small", "emptyDir": {"medium": "Memory", "sizeLimit": "24Mi"}});
+    spec["volumes"].as_array_mut().expect("a list").push(small);
+    json!([{"op": "replace", "path": "/spec", "value": spec}])
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_cluster_with_a_majority_of_full_volumes_is_not_available() {
+    let env = TestEnv::new("full");
+    webhook::inject(&env, small_data_volume);
+    let labels = json!({"labels": {"inject": "true"}});
+    env.apply("c", json!({"servers": 3, "podMetadata": labels}));
+    env.wait_ready("c");
+    // Random, so that snapshots cannot compress it.
+    let value: Vec<u8> = (0..500_000).map(|_| rand::random()).collect();
+    let mut number = 0;
+    wait_for("the status says to grow the volumes", || {
+        number += 1;
+        let path = Kube::agent_path(&env.namespace, "c-server-0", &format!("/v1/kv/{number}"));
+        let reply = env.kube.raw("PUT", &path, &value).map(|reply| reply.status);
+        let condition = env.condition("c", "Available", "False").unwrap_or_default();
+        let is_named = condition["message"]
+            .to_string()
+            .contains("grow the volumes");
+        (is_named && !env.ready_now("c"))
+            .then_some(())
+            .ok_or(format!("{reply:?}, {condition}"))
+    });
 }

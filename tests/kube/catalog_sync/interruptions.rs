@@ -1,9 +1,7 @@
 //! The operator is killed during a sync. It runs as a process here, so that SIGKILL reaches it at once.
 
-use std::process::Command;
-
 use serde_json::{Map, Value, json};
-use tests::{Process, Resource, TestEnv, binary, image};
+use tests::{Process, Resource, TestEnv};
 
 use super::{Consul, apply_service, apply_slice, env_without_operator, wait_for, wait_reason};
 
@@ -11,22 +9,7 @@ const SERVICES: usize = 10;
 const ENDPOINTS: usize = 200;
 
 fn operator(env: &TestEnv) -> Process {
-    let mut command = Command::new(binary("operator"));
-    command.args([
-        "run",
-        "--namespace",
-        &env.namespace,
-        "--agent-image",
-        &image("agent"),
-    ]);
-    command.args([
-        "--catalog-sync",
-        "--agents",
-        "proxy",
-        "--listen",
-        "127.0.0.1:0",
-    ]);
-    Process::start("operator run", command)
+    env.start_operator(&["--catalog-sync", "--agents", "proxy"])
 }
 
 /// The instances on the node of the sync, by ID.
