@@ -16,7 +16,7 @@ use std::{env, fs};
 
 use page::{Block, Kind, Page};
 use terminal::Terminal;
-use tests::binary;
+use tests::{binary, envoy_binary};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
@@ -45,6 +45,7 @@ fn programs(folder: &Path) -> PathBuf {
 fn run(page: &Page) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let bin = programs(folder.path());
+    symlink(envoy_binary(), bin.join("envoy")).expect("a new link");
     let work = folder.path().join("work");
     fs::create_dir(&work).expect("a new folder");
     let mut terminals = BTreeMap::new();
@@ -99,6 +100,8 @@ fn commands_of_every_page_work() {
         tests::ip("link set lo up");
         return run(pages.iter().find(|page| page.name == name).expect("a page"));
     }
+    // It cannot be downloaded from a page's network namespace.
+    envoy_binary();
     let mut failures = Vec::new();
     for page in pages.iter().filter(|page| page.has_commands()) {
         let mut command = Command::new("unshare");
