@@ -79,7 +79,7 @@ impl ClientTls {
     /// When the text has no CA certificate.
     pub fn trusting(pem: &str) -> Result<Arc<ClientConfig>, Error> {
         let refused = |why: &str| Error::Setup(format!("invalid CA certificates: {why}"));
-        let roots = pem::roots(pem).map_err(|why| refused(&why.to_string()))?;
+        let roots = pem::roots(pem).map_err(|why| refused(&why))?;
         if roots.is_empty() {
             return Err(refused("there is none"));
         }

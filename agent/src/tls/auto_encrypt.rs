@@ -83,7 +83,7 @@ impl MeshRoots {
     /// Sets the roots, in PEM. Without any, no certificate of the mesh is accepted.
     pub(super) fn set(&self, roots: &str, trust_domain: &str) -> Result<(), Error> {
         let error = |why: String| Error::Setup(format!("the CA roots of the service mesh: {why}"));
-        let roots = pem::roots(roots).map_err(|why| error(why.to_string()))?;
+        let roots = pem::roots(roots).map_err(error)?;
         if roots.is_empty() {
             self.0.store(None);
             return Ok(());

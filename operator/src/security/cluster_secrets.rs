@@ -228,8 +228,7 @@ impl ClusterSecrets {
         ];
         for (name, pair) in pairs {
             if let Some(Err(why)) = pair.map(pem::check_pair) {
-                let why = why.to_string().replace("tls.", &format!("{name}."));
-                return Err(InvalidSecret(why));
+                return Err(InvalidSecret(why.replace("tls.", &format!("{name}."))));
             }
         }
         let authorities = [

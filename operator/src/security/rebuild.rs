@@ -155,7 +155,7 @@ impl<'a> Rendered<'a> {
     ) -> Result<(), InvalidSecret> {
         let Some(pair) = pair else { return Ok(()) };
         pem::check(authorities, pair, &[], now).map_err(|why| {
-            let why = why.to_string().replace("tls.crt", "cert.pem");
+            let why = why.replace("tls.crt", "cert.pem");
             self.broken(
                 why.replace("tls.key", "key.pem")
                     .replace("ca.crt", AUTHORITIES),

@@ -3,41 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use tokio_rustls::rustls::sign::CertifiedKey;
-use tokio_rustls::rustls::{self, RootCertStore};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::issue::Pair;
 pub(super) use agent_types::pem::reason;
 use agent_types::pem::{NONE, all};
 pub use agent_types::pem::{certificates, check_authorities, normalize};
-
-/// Why certificates cannot be used. Files are named as in a Kubernetes TLS Secret. No message contains a key.
-#[derive(Debug, PartialEq, thiserror::Error)]
-pub enum Error {
-    /// A text cannot be parsed. The caller knows its name.
-    #[error("{0}")]
-    Parse(String),
-    /// The CA certificates are invalid.
-    #[error("ca.crt: {0}")]
-    Authorities(String),
-    /// The certificate is invalid.
-    #[error("tls.crt: {0}")]
-    Certificate(String),
-    /// The key cannot be parsed.
-    #[error("tls.key: there is no private key in PEM format")]
-    Key,
-    /// The key is not that of the certificate.
-    #[error("tls.crt and tls.key do not match: {0}")]
-    Mismatch(rustls::Error),
-    /// A required name is neither a DNS name nor an IP address.
-    #[error("\"{0}\" is not a valid name for a certificate")]
-    Name(String),
-}
 
 /// Validity period of a certificate, in seconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,17 +29,17 @@ pub struct Validity {
 ///
 /// # Errors
 /// When there is none, or it cannot be parsed.
-pub fn validity(pem: &str) -> Result<Validity, Error> {
-    validity_of(&certificates(pem).map_err(Error::Parse)?[0])
+pub fn validity(pem: &str) -> Result<Validity, String> {
+    validity_of(&certificates(pem)?[0])
 }
 
 /// Validity period of a certificate.
 ///
 /// # Errors
 /// When it cannot be parsed.
-pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, Error> {
+pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, String> {
     let parsed = X509Certificate::from_der(certificate);
-    let (_, cert) = parsed.map_err(|error| Error::Parse(format!("it cannot be read: {error}")))?;
+    let (_, cert) = parsed.map_err(|error| format!("it cannot be read: {error}"))?;
     Ok(Validity {
         begins: cert.validity().not_before.timestamp(),
         ends: cert.validity().not_after.timestamp(),
@@ -74,36 +51,37 @@ pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, Error> 
 ///
 /// # Errors
 /// The first problem. The message never contains the key.
-pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Result<(), Error> {
-    let roots = roots(authorities).map_err(|why| Error::Authorities(why.to_string()))?;
+pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Result<(), String> {
+    let roots = roots(authorities).map_err(|why| format!("ca.crt: {why}"))?;
     if roots.is_empty() {
-        return Err(Error::Authorities(NONE.to_owned()));
+        return Err(format!("ca.crt: {NONE}"));
     }
     let chain = chain_with_key(pair)?;
-    let good = validity_of(&chain[0]).map_err(|why| Error::Certificate(why.to_string()))?;
+    let good = validity(&pair.cert).map_err(|why| format!("tls.crt: {why}"))?;
     if now > good.ends {
-        let why = format!("it expired {} s ago", now - good.ends);
-        return Err(Error::Certificate(why));
+        return Err(format!("tls.crt: it expired {} s ago", now - good.ends));
     }
     if now < good.begins {
-        let why = format!("it is not valid until {} s from now", good.begins - now);
-        return Err(Error::Certificate(why));
+        return Err(format!(
+            "tls.crt: it is not valid until {} s from now",
+            good.begins - now
+        ));
     }
     let provider = Arc::new(super::crypto_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
-        .map_err(|error| Error::Authorities(error.to_string()))?;
+        .map_err(|error| format!("ca.crt: {error}"))?;
     let (own, between) = (&chain[0], &chain[1..]);
     let at = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now).unwrap_or(0)));
     verifier
         .verify_client_cert(own, between, at)
-        .map_err(|why| Error::Certificate(format!("it cannot be verified with ca.crt: {why}")))?;
-    let parsed =
-        ParsedCertificate::try_from(own).map_err(|why| Error::Certificate(why.to_string()))?;
+        .map_err(|error| format!("tls.crt: it cannot be verified with ca.crt: {error}"))?;
+    let parsed = ParsedCertificate::try_from(own).map_err(|error| format!("tls.crt: {error}"))?;
     for name in names {
-        let wanted = ServerName::try_from(name.clone()).map_err(|_| Error::Name(name.clone()))?;
+        let wanted = ServerName::try_from(name.clone())
+            .map_err(|_| format!("\"{name}\" is not a valid name for a certificate"))?;
         verify_server_name(&parsed, &wanted)
-            .map_err(|_| Error::Certificate(format!("it is not valid for {name}")))?;
+            .map_err(|_| format!("tls.crt: it is not valid for {name}"))?;
     }
     Ok(())
 }
@@ -122,17 +100,17 @@ pub fn has_dns_name(pem: &str, name: &str) -> bool {
 ///
 /// # Errors
 /// The first problem. The message never contains the key.
-pub fn check_pair(pair: &Pair) -> Result<(), Error> {
+pub fn check_pair(pair: &Pair) -> Result<(), String> {
     chain_with_key(pair).map(drop)
 }
 
-fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let chain = certificates(&pair.cert).map_err(Error::Certificate)?;
+fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, String> {
+    let chain = certificates(&pair.cert).map_err(|why| format!("tls.crt: {why}"))?;
     // The library's error may quote the key.
-    let key =
-        PrivateKeyDer::from_pem_slice(normalize(&pair.key).as_bytes()).map_err(|_| Error::Key)?;
+    let key = PrivateKeyDer::from_pem_slice(normalize(&pair.key).as_bytes())
+        .map_err(|_| "tls.key: there is no private key in PEM format".to_owned())?;
     CertifiedKey::from_der(chain.clone(), key, &super::crypto_provider())
-        .map_err(Error::Mismatch)?;
+        .map_err(|error| format!("tls.crt and tls.key do not match: {error}"))?;
     Ok(chain)
 }
 
@@ -140,12 +118,10 @@ fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, Error> {
 ///
 /// # Errors
 /// The problem of the first invalid certificate.
-pub fn roots(pem: &str) -> Result<RootCertStore, Error> {
+pub fn roots(pem: &str) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
-    for root in all(pem).map_err(Error::Parse)? {
-        roots
-            .add(root)
-            .map_err(|why| Error::Parse(why.to_string()))?;
+    for root in all(pem)? {
+        roots.add(root).map_err(|error| error.to_string())?;
     }
     Ok(roots)
 }
@@ -237,7 +213,7 @@ mod tests {
             ),
         ];
         for (result, expected) in cases {
-            let why = result.unwrap_err().to_string();
+            let why = result.unwrap_err();
             assert!(why.contains(expected), "{why}");
             for line in good.key.lines().skip(1).take(1) {
                 assert!(!why.contains(line), "{why}");
