@@ -18,6 +18,13 @@ const LITERALS: [(&str, &str); 3] = [
     ("reason", "operator/src"),
 ];
 
+/// The sources of `agent::client`, with the modules that it re-exports.
+const CLIENT: [&str; 3] = [
+    "agent/client/src",
+    "agent/types/src/archive.rs",
+    "agent/types/src/pem.rs",
+];
+
 /// Lines of the list: a kind, and a name.
 type Names = BTreeSet<String>;
 
@@ -50,7 +57,19 @@ fn published(programs: &Path, read: impl Fn(&str) -> String) -> Names {
     }
     let values = yaml("charts/consulcluster-operator/values.yaml");
     add_paths(&mut names, "value ", &values, |value| value);
+    names.extend(signatures(&CLIENT.map(read).concat()));
     names
+}
+
+/// The signatures of all public functions, each on one line.
+fn signatures(code: &str) -> impl Iterator<Item = String> {
+    let items = code.split("pub ").skip(1);
+    let is_function = |item: &&str| item.split(' ').take(2).any(|word| word == "fn");
+    items.filter(is_function).map(|item| {
+        let signature = item.split('{').next().expect("a first part");
+        let line = signature.split_whitespace().collect::<Vec<_>>().join(" ");
+        format!("client {}", line.replace("( ", "(").replace(", )", ")"))
+    })
 }
 
 /// The first two cells of the rows of all tables whose first cell is code.
@@ -126,8 +145,9 @@ fn read_source(path: &str) -> String {
 #[test]
 fn no_released_name_is_gone() {
     let agent = binary("agent");
-    let today = published(agent.parent().expect("a directory"), read_source);
-    let sources = LITERALS.map(|(kind, directory)| (kind, code(&source_path(directory))));
+    let read = |path: &str| code(&source_path(path));
+    let today = published(agent.parent().expect("a directory"), read);
+    let sources = LITERALS.map(|(kind, directory)| (kind, read(directory)));
     let exists = |line: &str| {
         let (kind, name) = line.split_once(' ').expect("a kind and a name");
         match sources.iter().find(|(literal, _)| *literal == kind) {
@@ -149,8 +169,10 @@ fn make_the_names_of_a_release_permanent() {
     let mut commits = commits.lines().filter_map(|line| line.split_once(' '));
     let (_, commit) = commits.find(|(of, _)| *of == version).expect("a release");
     let read = |path: &str| {
-        let mut show = Command::new("git");
-        let output = show.args(["show", &format!("{commit}:{path}")]).output();
+        // All lines of a file or a directory.
+        let mut git = Command::new("git");
+        let grep = git.args(["grep", "-h", "", commit, "--", &format!(":/{path}")]);
+        let output = grep.output();
         String::from_utf8(output.expect("git runs").stdout).expect("text")
     };
     let agent = released_agent(&version);
