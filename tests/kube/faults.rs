@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use serde_json::json;
-use tests::{Invariants, KubeLoad, Resource, TestEnv, testbed, wait_for};
+use tests::{Invariants, Kube, KubeLoad, Resource, TestEnv, testbed, wait_for};
+
+use crate::backup::{has, put};
+
+/// Part of the status of a cluster whose only copy is lost.
+const NO_DATA: &str = "no server holds any of its data";
 
 /// A fault of pod 0.
 #[derive(Clone, Copy)]
 enum Fault {
     /// The pod is deleted, as in a node drain.
     Pod,
-    /// The pod and its volume are deleted.
-    PodAndVolume,
     /// The container is killed. The kubelet restarts it with the same arguments.
     Container,
 }
@@ -21,12 +24,6 @@ impl Fault {
         let pod = Resource::PODS.one(&env.namespace, "c-server-0");
         match self {
             Self::Pod => env.kube.delete(&pod).expect("deleted"),
-            Self::PodAndVolume => {
-                // The claim is deleted as soon as no pod uses it.
-                let claim = Resource::CLAIMS.one(&env.namespace, "data-c-server-0");
-                env.kube.delete(&claim).expect("deleted");
-                env.kill_pod("c-server-0");
-            }
             // Repeated, because the container may not be running at that moment.
             Self::Container => wait_for("the container is killed", || {
                 testbed(&["kill", &env.namespace, "c-server-0"]).map(drop)
@@ -45,50 +42,50 @@ fn start_bootstrap(name: &str, phase: &str) -> (TestEnv, Invariants, KubeLoad) {
     (env, rules, load)
 }
 
-/// Injects a fault of pod 0 in `phase`: one cluster must result, and no acknowledged write may be lost. If pod 0 was
-/// one of two voters and lost its volume, the test confirms the quorum recovery.
+/// Injects a fault of pod 0 in `phase`: one cluster must result, and no acknowledged write may be lost.
 fn survives_fault(name: &str, phase: &str, fault: Fault) {
     let (env, rules, load) = start_bootstrap(name, phase);
     fault.inject(&env);
-    let token = wait_for("Ready, or QuorumLost", || {
-        if env.ready_now("c") {
-            return Ok(None);
-        }
-        env.recovery_token("c").map(Some)
-    });
-    if let Some(token) = token {
-        assert!(matches!(fault, Fault::PodAndVolume), "{token}");
-        env.apply("c", json!({"servers": 3, "recovery": {"token": token}}));
-    }
     env.wait_ready("c");
     load.wait_for_progress(5);
     load.check(&env.kube, "c-server-0");
     rules.finish();
 }
 
-/// Pod 0 loses its volume in `phase`, when it may have the only copy of the data. If another server has a copy, no
-/// write is lost. Otherwise the operator must report that manual action is needed. It must never bootstrap a second
-/// time.
+fn delete_pod_0_and_its_volume(env: &TestEnv) {
+    // The claim is deleted as soon as no pod uses it.
+    let claim = Resource::CLAIMS.one(&env.namespace, "data-c-server-0");
+    env.kube.delete(&claim).expect("deleted");
+    env.kill_pod("c-server-0");
+}
+
+/// Pod 0 loses its volume in `phase`. If there was a second voter, as in every later phase than `Verifying`, no write is
+/// lost. If another server has a copy, the cluster continues, if need be after a confirmed recovery. Otherwise the operator
+/// must report that manual action is needed. It must never bootstrap a second time.
 fn first_server_loses_its_volume(phase: &str) {
     let (env, rules, load) = start_bootstrap("volume", phase);
-    Fault::PodAndVolume.inject(&env);
-    let outcome = wait_for("Ready or Stalled", || {
-        let ready = env.ready_now("c").then_some(None);
-        let stalled = env.condition("c", "Stalled", "True").map(Some);
-        ready.or(stalled).ok_or("neither")
+    delete_pod_0_and_its_volume(&env);
+    let (message, token) = wait_for("Ready, no data, or the offer of a recovery", || {
+        let stalled = env.condition("c", "Stalled", "True").unwrap_or_default();
+        let message = stalled["message"].to_string();
+        let token = env.recovery_token("c").ok();
+        let is_offered = token.as_ref().is_some_and(|token| message.contains(token));
+        match env.ready_now("c") || is_offered || message.contains(NO_DATA) {
+            true => Ok((message, token)),
+            false => Err(message),
+        }
     });
-    match outcome {
-        None => {
-            load.wait_for_progress(5);
-            load.check(&env.kube, "c-server-0");
-        }
-        Some(stalled) => {
-            let message = stalled["message"].as_str().unwrap_or_default();
-            assert!(
-                message.contains("no server holds any of its data"),
-                "{stalled}"
-            );
-        }
+    if let Some(token) = token {
+        env.apply("c", json!({"servers": 3, "recovery": {"token": token}}));
+    }
+    if !message.contains(NO_DATA) {
+        env.wait_ready("c");
+        load.wait_for_progress(5);
+    }
+    if message.contains(NO_DATA) || message.contains("0 of 1 voters") {
+        assert_ne!(phase, "Rotating", "{message}");
+    } else {
+        load.check(&env.kube, "c-server-0");
     }
     rules.finish();
 }
@@ -114,9 +111,6 @@ fault_tests! {
     #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_replication_is_verified: "pod", "Verifying", Fault::Pod;
     bootstrap_survives_deleting_pod_0_while_it_is_replaced: "pod", "Rotating", Fault::Pod;
-    bootstrap_survives_losing_volume_0_while_replication_is_verified: "volume", "Verifying", Fault::PodAndVolume;
-    #[ignore = "make test-all"]
-    bootstrap_survives_losing_volume_0_while_pod_0_is_replaced: "volume", "Rotating", Fault::PodAndVolume;
     bootstrap_survives_killing_container_0_while_it_forms_the_cluster: "container", "Bootstrapping", Fault::Container;
     #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_others_start: "container", "Expanding", Fault::Container;
@@ -143,6 +137,51 @@ fn losing_volume_0_while_others_start_never_starts_a_second_bootstrap() {
 #[ignore = "make test-all"]
 fn losing_volume_0_while_others_join_never_starts_a_second_bootstrap() {
     first_server_loses_its_volume("Joining");
+}
+
+#[test]
+fn losing_volume_0_while_replication_is_verified_never_starts_a_second_bootstrap() {
+    first_server_loses_its_volume("Verifying");
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn bootstrap_survives_losing_volume_0_while_pod_0_is_replaced() {
+    first_server_loses_its_volume("Rotating");
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_learner_continues_the_cluster_when_the_only_voter_loses_its_volume() {
+    let env = TestEnv::new("only-learners");
+    let rules = Invariants::watch(&env.kube, &env.namespace, "c");
+    let autopilot = json!({"server_stabilization_time": "1h"});
+    let mut spec = json!({"servers": 3, "config": {"autopilot": autopilot}});
+    env.apply("c", spec.clone());
+    env.wait_phase("c", "Verifying");
+    put(&env, "c-server-0", "before");
+    for pod in ["c-server-1", "c-server-2"] {
+        wait_for(&format!("{pod} has the write"), || {
+            env.kube.agent(&env.namespace, pod, "/v1/kv/before?stale")
+        });
+    }
+    delete_pod_0_and_its_volume(&env);
+    let token = wait_for("a recovery is offered", || env.recovery_token("c"));
+    let stalled = env.condition("c", "Stalled", "True").unwrap_or_default();
+    assert!(stalled.to_string().contains("0 of 1 voters"), "{stalled}");
+    spec["recovery"] = json!({"token": token});
+    env.apply("c", spec);
+    let path = "/v1/operator/autopilot/configuration";
+    let path = Kube::agent_path(&env.namespace, "c-server-0", path);
+    let promote = br#"{"ServerStabilizationTime": "1s"}"#;
+    wait_for("learners may be promoted", || {
+        let reply = env.kube.raw("PUT", &path, promote);
+        let is_set = reply.as_ref().is_ok_and(|reply| reply.status == 200);
+        is_set.then_some(()).ok_or(format!("{reply:?}"))
+    });
+    env.wait_ready("c");
+    assert!(has(&env, "c-server-0", "before"));
+    rules.finish();
 }
 
 #[test]

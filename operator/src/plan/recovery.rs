@@ -39,8 +39,9 @@ pub(super) fn recover_quorum(state: &ClusterState<'_>) -> Result<Step, Option<Re
     }))
 }
 
-/// The remaining voter with the highest last term, then index. By the rules of Raft it has every
-/// entry that any of the others knows to be committed.
+/// The remaining peer with the highest last term, then index. By the rules of Raft it has every
+/// entry that any of the others knows to be committed. Learners count, because they may have the
+/// only copy; of equals, a voter is chosen.
 fn survivor(state: &ClusterState<'_>) -> Option<QuorumRecovery> {
     let cluster = state.cluster?;
     let left = state
@@ -51,11 +52,12 @@ fn survivor(state: &ClusterState<'_>) -> Option<QuorumRecovery> {
             let answers = state.server(slot).answers.as_ref()?;
             let raft = answers.raft.as_ref()?;
             let told = !raft.raft_id.is_empty() && raft.last_log_index > 0;
-            let ours = answers.cluster == Some(cluster) && state.votes(slot);
+            let ours = answers.cluster == Some(cluster) && state.peer(slot).is_some();
             (told && ours).then_some((number, slot, answers, raft))
         });
-    let (_, slot, answers, raft) = left.max_by_key(|(number, _, _, raft)| {
-        (raft.last_log_term, raft.last_log_index, Reverse(*number))
+    let (_, slot, answers, raft) = left.max_by_key(|(number, slot, _, raft)| {
+        let log_end = (raft.last_log_term, raft.last_log_index);
+        (log_end, state.votes(slot), Reverse(*number))
     })?;
     if state
         .configuration()
