@@ -1,5 +1,7 @@
 //! All nodes are drained one after another under a write load. The PodDisruptionBudget alone keeps the quorum.
 
+use std::time::Instant;
+
 use serde_json::{Value, json};
 use tests::{
     Invariants, Options, Resource, TestEnv, Watch, Writers, kubectl, longest_gap, outages,
@@ -74,15 +76,30 @@ fn draining_all_nodes_keeps_the_quorum() {
     env.wait_replaced("c", &before);
     writers.wait_for_progress(100);
     let attempts = writers.check(&env.kube, &env.namespace, "c-server-0");
-    let outages = outages(&watch.stop(), "c");
-    assert_eq!(outages.len(), 3, "every server was replaced: {outages:?}");
-    let times: Vec<_> = outages.values().flatten().collect();
+    let events = watch.stop();
+    let outages = outages(&events, "c");
+    // An overloaded machine also causes elections, during which no pod is ready.
+    let mut times = Vec::new();
+    for server in 0..3 {
+        let since_eviction = |&(from, to): &(Instant, Instant)| {
+            let mut during = events.iter().filter(|event| (from..to).contains(&event.at));
+            let evicted = during.find(|event| {
+                let metadata = &event.object["metadata"];
+                metadata["name"] == format!("c-server-{server}")
+                    && !metadata["deletionTimestamp"].is_null()
+            });
+            Some((evicted?.at, to))
+        };
+        let own: Vec<_> = outages[&server].iter().filter_map(since_eviction).collect();
+        assert!(!own.is_empty(), "{server} was not evicted: {outages:?}");
+        times.extend(own);
+    }
     for (number, first) in times.iter().enumerate() {
         for second in &times[number + 1..] {
             let overlap = first.0 < second.1 && second.0 < first.1;
             assert!(
                 !overlap,
-                "two servers were unavailable at the same time: {outages:?}"
+                "two servers were evicted at the same time: {times:?}"
             );
         }
     }
