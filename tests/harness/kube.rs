@@ -11,7 +11,7 @@ mod watch;
 mod writers;
 
 pub use api::{ApiError, Kube, Resource};
-pub use commands::{image, kubectl, source_path, testbed};
+pub use commands::{image, kubectl, output_of, run_command, source_path, testbed};
 pub use invariants::Invariants;
 pub use load::KubeLoad;
 pub use test_env::{CRDS, Options, TestEnv, cluster};

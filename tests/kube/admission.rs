@@ -1,9 +1,7 @@
 //! Validation of `ConsulCluster`s by the API server, and the messages of its errors.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
-use tests::{Options, Resource, TestEnv, source_path};
+use tests::{Options, Resource, TestEnv, kubectl, source_path};
 
 fn env_without_operator() -> TestEnv {
     TestEnv::with(
@@ -307,23 +305,16 @@ fn every_sample_is_accepted() {
         if path.ends_with("gateway.yaml") {
             continue;
         }
-        let output = Command::new("kubectl")
-            .args([
-                "apply",
-                "--dry-run=server",
-                "--namespace",
-                &env.namespace,
-                "-f",
-            ])
-            .arg(&path)
-            .output()
-            .expect("kubectl starts");
-        assert!(
-            output.status.success(),
-            "{}: {}",
-            path.display(),
-            String::from_utf8_lossy(&output.stderr)
-        );
+        let file = path.to_str().expect("the path is text");
+        kubectl(&[
+            "apply",
+            "--dry-run=server",
+            "-n",
+            &env.namespace,
+            "-f",
+            file,
+        ])
+        .unwrap_or_else(|output| panic!("{file}: {output}"));
         count += 1;
     }
     assert!(count >= 3, "{count} samples");

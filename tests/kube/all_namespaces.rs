@@ -6,9 +6,9 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{CRDS, Options, Resource, TestEnv, kubectl, wait_for};
+use tests::{CRDS, Options, Resource, TestEnv, kubectl, run_command, wait_for};
 
-use crate::chart::{install_manifest, permissions_of, run};
+use crate::chart::{install_manifest, permissions_of};
 
 const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
@@ -50,7 +50,7 @@ fn the_chart_installs_upgrades_and_uninstalls() {
             .to_vec()
     };
     env.helm("install", &all_namespaces(""));
-    run(Command::new("helm").args([
+    run_command(Command::new("helm").args([
         "test",
         "consulcluster-operator",
         "--timeout",
@@ -85,7 +85,7 @@ fn the_chart_installs_upgrades_and_uninstalls() {
         "an upgrade of the operator restarts no server"
     );
 
-    run(Command::new("helm").args([
+    run_command(Command::new("helm").args([
         "uninstall",
         "consulcluster-operator",
         "--wait",

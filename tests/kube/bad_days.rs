@@ -4,7 +4,9 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{Kube, Options, Resource, TestEnv, kubectl, source_path, testbed, wait_for};
+use tests::{
+    Kube, Options, Resource, TestEnv, kubectl, run_command, source_path, testbed, wait_for,
+};
 
 use crate::backup::{claim_destination, has, put};
 
@@ -22,12 +24,8 @@ pub(crate) fn run(env: &TestEnv, commands: &str) -> String {
         "kubectl() {{ command kubectl --namespace {} \"$@\"; }}\n{commands}",
         env.namespace
     );
-    let output = Command::new("bash")
-        .args(["-ec", &script])
-        .output()
-        .expect("bash starts");
-    assert!(output.status.success(), "{commands}: {output:?}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    run_command(Command::new("bash").args(["-ec", &script]))
+        .unwrap_or_else(|output| panic!("{commands}: {output}"))
 }
 
 /// Waits until a condition of an object has this reason, and returns the object.
@@ -70,12 +68,8 @@ fn health(object: &Value) -> String {
         "obj = {}\nprint((function() {check} end)().status)",
         lua(object)
     );
-    let output = Command::new("lua5.1")
-        .args(["-e", &script])
-        .output()
-        .expect("lua5.1 starts");
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+    let printed = run_command(Command::new("lua5.1").args(["-e", &script]));
+    printed.expect("the script runs").trim().to_owned()
 }
 
 /// Deletes an object, and creates it again with its annotations and without its status.
@@ -176,7 +170,8 @@ fn a_claim_with_a_misspelt_class_is_named_and_retention_follows_the_spec() {
         env.namespace
     );
     assert!(status.contains(&remedy), "{status}");
-    run(&env, &remedy);
+    // If the claim is created again between two of its requests, kubectl waits for the deletion of the new one.
+    run(&env, &format!("{remedy} --wait=false"));
     env.wait_ready("c");
 
     for (retention, is_owned) in [("Delete", true), ("Retain", false), ("Delete", true)] {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::{Map, Value, json};
-use tests::{Kube, Options, TestEnv, binary, image, kubectl, source_path};
+use tests::{Kube, Options, TestEnv, binary, image, kubectl, run_command, source_path};
 
 const CHART: &str = "charts/consulcluster-operator";
 
@@ -24,21 +24,12 @@ const VARIANTS: [&str; 5] = [
      image.digest=sha256:0123456789012345678901234567890123456789012345678901234567890123",
 ];
 
-pub(crate) fn run(command: &mut Command) -> Result<String, String> {
-    let output = command
-        .output()
-        .unwrap_or_else(|e| panic!("{command:?}: {e}"));
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(format!("{}{}", text(&output.stdout), text(&output.stderr))),
-    }
-}
-
 fn helm(arguments: &[&str]) -> Result<String, String> {
-    run(Command::new("helm")
-        .args(arguments)
-        .current_dir(source_path(".")))
+    run_command(
+        Command::new("helm")
+            .args(arguments)
+            .current_dir(source_path(".")),
+    )
 }
 
 fn template(values: &str) -> String {
@@ -93,7 +84,8 @@ fn on_openshift_the_operator_does_not_choose_its_user() {
 
 #[test]
 fn the_plain_manifests_match_the_chart() {
-    let printed = run(&mut Command::new(source_path("deploy/plain-manifests"))).expect("printed");
+    let printed =
+        run_command(&mut Command::new(source_path("deploy/plain-manifests"))).expect("printed");
     let expected =
         std::fs::read_to_string(source_path("deploy/operator.yaml")).expect("deploy/operator.yaml");
     assert!(
@@ -107,7 +99,7 @@ fn the_plain_manifests_match_the_chart() {
 fn the_packed_chart_names_the_images_of_its_registry() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut pack = Command::new(source_path("deploy/release/chart"));
-    run(pack.arg(folder.path()).env("REGISTRY", "example.com/team")).expect("packed");
+    run_command(pack.arg(folder.path()).env("REGISTRY", "example.com/team")).expect("packed");
     let name = format!("consulcluster-operator-{}.tgz", env!("CARGO_PKG_VERSION"));
     let archive = folder.path().join(name);
     let archive = archive.to_str().expect("text");
@@ -155,7 +147,8 @@ fn aggregated_to(role: &Value) -> Option<&'static str> {
 /// The chart grants exactly the permissions that `operator rbac` prints, to the operator and to users.
 #[test]
 fn the_chart_grants_what_the_operator_asks_for() {
-    let print = |more: &[&str]| run(Command::new(binary("operator")).arg("rbac").args(more));
+    let print =
+        |more: &[&str]| run_command(Command::new(binary("operator")).arg("rbac").args(more));
     let own = print(&[]).expect("operator rbac");
     let users = print(&["--users"]).expect("operator rbac --users");
     let rules = |text: &str, to: Option<&str>| -> BTreeSet<String> {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{Http, Process, Resource, TestEnv, binary, wait_for};
+use tests::{Http, Process, Resource, TestEnv, binary, output_of, run_command, wait_for};
 
 /// Token in the configuration of a cluster. It has no effect, because ACLs are off.
 const TOKEN: &str = "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11";
@@ -50,7 +50,7 @@ impl<'a> Plugin<'a> {
         let plugin = self.command(&[]);
         let variables = plugin.get_envs();
         shell.envs(variables.filter_map(|(name, value)| Some((name, value?))));
-        let output = shell.args(["-c", line]).output().expect("sh starts");
+        let output = output_of(shell.args(["-c", line]));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
@@ -65,7 +65,7 @@ impl<'a> Plugin<'a> {
 
     /// Runs it. Returns its stdout, or its stderr if it failed.
     fn run(&self, arguments: &[&str]) -> Result<String, String> {
-        let output = self.command(arguments).output().expect("kubectl starts");
+        let output = output_of(&mut self.command(arguments));
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         match output.status.success() {
             true => Ok(text(&output.stdout)),
@@ -177,12 +177,7 @@ fn check_report(plugin: &Plugin<'_>) {
     let file = file.to_str().expect("the path is text");
     let printed = plugin.run_ok(&["report", "c", "--output", file, "--duration", "1s"]);
     assert_eq!(printed.trim(), file);
-    let tar = |what: &str| {
-        let output = Command::new("tar").args([what, file]).output();
-        let output = output.expect("tar starts");
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    };
+    let tar = |what: &str| run_command(Command::new("tar").args([what, file])).expect("an archive");
     let (names, text) = (tar("-tzf"), tar("-xzOf"));
     for name in [
         "/README.txt\n",

@@ -7,7 +7,9 @@ use std::process::Command;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
-use tests::{Kube, Resource, TestEnv, Writers, binary, kubectl, longest_gap, wait_for};
+use tests::{
+    Kube, Resource, TestEnv, Writers, binary, kubectl, longest_gap, run_command, wait_for,
+};
 
 /// The spec with gossip encryption, TLS and ACLs.
 pub(crate) fn with_security(mut spec: Value) -> Value {
@@ -237,11 +239,8 @@ fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
     ];
     let message = kubectl(&members).expect("the members");
     assert_eq!(message.matches("alive").count(), 4, "{message}");
-    let status_text = Command::new(binary("operator"))
-        .args(["kubectl", "status", "c", "--namespace", &env.namespace])
-        .output()
-        .expect("the plugin starts");
-    let status_text = String::from_utf8_lossy(&status_text.stdout).into_owned();
+    let status = ["kubectl", "status", "c", "--namespace", &env.namespace];
+    let status_text = run_command(Command::new(binary("operator")).args(status)).expect("a status");
     println!("{status_text}");
     assert!(status_text.contains("c-server-2"), "{status_text}");
 

@@ -67,11 +67,5 @@ fn a_sync_reaches_other_namespaces_only_when_the_chart_allows_it() {
         "--namespace",
         namespace,
     ];
-    assert!(
-        std::process::Command::new("helm")
-            .args(uninstall)
-            .status()
-            .expect("helm")
-            .success()
-    );
+    tests::run_command(std::process::Command::new("helm").args(uninstall)).expect("uninstalled");
 }
