@@ -340,6 +340,30 @@ impl Agent {
         })
     }
 
+    /// Waits until it accepts an ACL token. A new leader creates the management token after its election.
+    ///
+    /// # Panics
+    /// If that does not happen in time.
+    #[track_caller]
+    pub fn wait_for_token(&self, secret: &str) {
+        let path = format!("/v1/acl/token/self?token={secret}");
+        eventually(&format!("{} accepts the token", self.name), || {
+            let reply = self.http().get(&path).map_err(|e| e.to_string())?;
+            (reply.status == 200).then_some(()).ok_or(reply.text())
+        });
+    }
+
+    /// Its node ID.
+    ///
+    /// # Panics
+    /// If it does not answer.
+    #[track_caller]
+    pub fn node_id(&self) -> String {
+        let own = self.json("/v1/agent/self");
+        let id = own["Config"]["NodeID"].as_str();
+        id.expect("a node ID").to_owned()
+    }
+
     /// Waits for the alarm with this key (`KIND.NODE`), and returns its text.
     pub fn wait_for_alarm(&self, key: &str) -> String {
         let what = format!("{} has the alarm {key}", self.name);

@@ -203,6 +203,22 @@ impl Cluster {
         })
     }
 
+    /// Transfers the leadership to `name`, until all of `names` know it as their leader.
+    ///
+    /// # Panics
+    /// If that does not happen in time.
+    #[track_caller]
+    pub fn make_leader(&self, name: &str, names: &[&str]) {
+        let id = format!("-id={}", self[name].node_id());
+        let transfer = ["operator", "raft", "transfer-leader", &id];
+        eventually(&format!("{name} leads"), || {
+            match self.leader_among(names) == name {
+                true => Ok(()),
+                false => Err(self[name].cli(&transfer).stderr),
+            }
+        });
+    }
+
     /// Waits until `observer` sees exactly these members with these statuses.
     ///
     /// # Panics

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
-use tests::{Cluster, Random, SERVERS, eventually, run, seed};
+use tests::{Cluster, Random, SERVERS, run, seed};
 
 /// Starts an agent that must refuse to run, and returns its reason: exit code 1, and one sentence on stderr.
 #[track_caller]
@@ -285,10 +285,7 @@ fn unknown_fields_of_a_body_are_refused_unless_they_are_empty() {
     cluster["A"].start(&["-server", "-bootstrap", "-hcl", acl]);
     cluster["A"].wait_for_leader();
     let http = cluster["A"].http();
-    eventually("the token exists", || {
-        let reply = cluster["A"].get("/v1/acl/token/self?token=root");
-        (reply.status == 200).then_some(()).ok_or(reply.text())
-    });
+    cluster["A"].wait_for_token("root");
     let (check, query) = (
         r#""Name": "c", "TTL": "1h""#,
         r#""Name": "q", "Service": {"Service": "s"}"#,

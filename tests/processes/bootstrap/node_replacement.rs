@@ -27,12 +27,6 @@ fn assert_only_writes_are_logged(agent: &Agent) {
     );
 }
 
-fn node_id(agent: &Agent) -> String {
-    let this = agent.json("/v1/agent/self");
-    let id = this["Config"]["NodeID"].as_str();
-    id.expect("a node id").to_owned()
-}
-
 /// Waits until the catalog has a passing node `name` with this id.
 #[track_caller]
 fn wait_for_node(observer: &Agent, name: &str, id: &str) {
@@ -53,7 +47,7 @@ fn one_server() -> Cluster {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_line("consul: cluster leadership acquired");
-    let id = node_id(&cluster["A"]);
+    let id = cluster["A"].node_id();
     wait_for_node(&cluster["A"], "A", &id);
     cluster
 }
@@ -66,8 +60,8 @@ fn a_snapshot_of_a_cluster_with_the_same_node_names_is_restored_and_the_log_stan
     former["A"].cli(&["snapshot", "save", &file]).success();
 
     let mut cluster = one_server();
-    let id = node_id(&cluster["A"]);
-    assert_ne!(id, node_id(&former["A"]));
+    let id = cluster["A"].node_id();
+    assert_ne!(id, former["A"].node_id());
     cluster["A"].cli(&["snapshot", "restore", &file]).success();
     assert_eq!(cluster["A"].value("kept", "").as_deref(), Some("yes"));
     wait_for_node(&cluster["A"], "A", &id);
@@ -77,20 +71,20 @@ fn a_snapshot_of_a_cluster_with_the_same_node_names_is_restored_and_the_log_stan
     let a = cluster.address("A");
     cluster["B"].start(&["-retry-join", &a]);
     cluster["B"].wait_until_up();
-    wait_for_node(&cluster["A"], "B", &node_id(&cluster["B"]));
+    wait_for_node(&cluster["A"], "B", &cluster["B"].node_id());
 }
 
 #[test]
 fn a_server_without_its_data_folder_is_registered_under_its_new_id() {
     let mut cluster = Cluster::formed();
-    let former = node_id(&cluster["C"]);
+    let former = cluster["C"].node_id();
     wait_for_node(&cluster["A"], "C", &former);
     cluster["C"].kill();
     fs::remove_dir_all(&cluster["C"].data).expect("C has stopped");
     let a = cluster.address("A");
     cluster["C"].start(&["-server", "-retry-join", &a]);
     cluster.wait_for_voters(&SERVERS);
-    let id = node_id(&cluster["C"]);
+    let id = cluster["C"].node_id();
     assert_ne!(id, former);
     wait_for_node(&cluster["A"], "C", &id);
     assert_only_writes_are_logged(&cluster["A"]);

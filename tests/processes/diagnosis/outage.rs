@@ -6,17 +6,6 @@ use super::{servers, shell, status, wait_for_kinds, wait_for_problem};
 
 const RECOVER: &str = "agent operator raft recover";
 
-fn make_leader(cluster: &Cluster, name: &str, all: &[&str]) {
-    let id = std::fs::read_to_string(cluster[name].data.join("node-id")).expect("a node ID");
-    let transfer = format!("agent operator raft transfer-leader -id={id}");
-    eventually(&format!("{name} leads"), || {
-        match cluster.leader_among(all) == name {
-            true => Ok(()),
-            false => Err(shell(cluster, name, &transfer).stderr),
-        }
-    });
-}
-
 #[test]
 fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
     let all = ["A", "B", "C", "D", "E"];
@@ -24,7 +13,7 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
     let refusal = shell(&cluster, "A", RECOVER).failure();
     assert!(refusal.contains("needs no recovery"), "{refusal}");
     // As the leader, B would give the write to A when A returns.
-    make_leader(&cluster, "C", &all);
+    cluster.make_leader("C", &all);
     cluster.wait_until_equal(&all);
     cluster["A"].kill();
     cluster.leader_among(&all[1..]);
@@ -89,7 +78,7 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
 fn a_lost_quorum_is_recovered_when_the_leader_and_a_follower_remain() {
     let all = ["A", "B", "C", "D", "E"];
     let mut cluster = servers(&all);
-    make_leader(&cluster, "B", &all);
+    cluster.make_leader("B", &all);
     cluster["B"].put("/v1/kv/a", "1");
     cluster.wait_until_equal(&all);
     for name in ["C", "D", "E"] {

@@ -198,10 +198,7 @@ fn maintenance_of_a_node_reaches_the_catalog_with_the_token_of_the_request() {
     let acl = r#"-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = "root" } }"#;
     cluster["A"].start(&["-server", "-bootstrap", acl]);
     cluster["A"].wait_for_leader();
-    tests::eventually("the token exists", || {
-        let reply = cluster["A"].get("/v1/acl/token/self?token=root");
-        (reply.status == 200).then_some(()).ok_or(reply.text())
-    });
+    cluster["A"].wait_for_token("root");
     put(&cluster, "/v1/agent/maintenance?enable=true&token=root", "");
     tests::eventually("the node is critical", || {
         let screen = cluster["A"].cli(&["status", "-token=root"]).stdout;
@@ -225,10 +222,6 @@ fn a_secondary_of_one_release_does_not_report_an_old_server() {
         &a,
     ]);
     cluster["B"].wait_until_up();
-    tests::eventually("the token is replicated", || {
-        let reply = cluster["B"].http().get("/v1/acl/token/self?token=root");
-        let reply = reply.map_err(|error| error.to_string())?;
-        (reply.status == 200).then_some(()).ok_or(reply.text())
-    });
+    cluster["B"].wait_for_token("root");
     assert_eq!(cluster["B"].count("without ACL support"), 0);
 }

@@ -204,14 +204,7 @@ impl AclServer {
         cluster["A"].wait_for_line("consul: cluster leadership acquired");
         let server = Self { cluster };
         if more.contains(MANAGEMENT_TOKEN) {
-            tests::eventually("the management token exists", || {
-                let path = format!("/v1/acl/token/self?token={MANAGEMENT_TOKEN}");
-                let reply = server.http().get(&path).map_err(|e| e.to_string())?;
-                match reply.status {
-                    200 => Ok(()),
-                    _ => Err(reply.text()),
-                }
-            });
+            server.cluster["A"].wait_for_token(MANAGEMENT_TOKEN);
         }
         server
     }

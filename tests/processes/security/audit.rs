@@ -215,14 +215,7 @@ fn tokens_are_identified_beyond_the_rate_limit() {
     );
     let (server, path) = (cluster.address("A"), cluster.path("audit.json"));
     cluster["A"].start(&["-server", "-bootstrap", "-hcl", &acl]);
-    let own = format!("/v1/acl/token/self?token={MANAGEMENT_TOKEN}");
-    cluster["A"].wait_for_leader();
-    eventually("the token exists", || {
-        match status(&cluster["A"], "GET", &own, "") {
-            200 => Ok(()),
-            other => Err(other),
-        }
-    });
+    cluster["A"].wait_for_token(MANAGEMENT_TOKEN);
     let limits = "limits { rpc_rate = 0.0001, rpc_max_burst = 1 }";
     cluster["D"].start(&[
         "-retry-join",

@@ -41,36 +41,12 @@ fn wait_until_ready(agent: &Agent) {
     });
 }
 
-/// Transfers leadership to `name`.
-fn make_leader(cluster: &Cluster, name: &str) {
-    let id = cluster[name].json("/v1/agent/self")["Config"]["NodeID"]
-        .as_str()
-        .expect("a node id")
-        .to_owned();
-    let path = format!("/v1/operator/raft/transfer-leader?id={id}");
-    let address = cluster[name].server_address();
-    eventually(&format!("{name} leads"), || {
-        if cluster["B"].leader()? != address {
-            cluster["B"]
-                .http()
-                .put(&path, "")
-                .map_err(|e| e.to_string())?;
-        }
-        let leader = cluster["B"].leader()?;
-        if leader == address {
-            Ok(())
-        } else {
-            Err(leader)
-        }
-    });
-}
-
 #[test]
 fn a_leader_with_a_full_disk_hands_over_and_recovers_when_there_is_room() {
     let mut cluster = Cluster::new();
     let disk = small_disk(&cluster, "A", 64);
     cluster.form();
-    make_leader(&cluster, "A");
+    cluster.make_leader("A", &SERVERS);
     let load = Load::start(&cluster.http_clients(&SERVERS), 6, "w");
     load.wait_for_progress(100);
 
@@ -104,7 +80,7 @@ fn a_leader_with_a_full_disk_hands_over_and_recovers_when_there_is_room() {
     for name in SERVERS {
         written.check(cluster[name].http(), "w", "stale");
     }
-    make_leader(&cluster, "A");
+    cluster.make_leader("A", &SERVERS);
     cluster["A"].put("/v1/kv/again", "led by A");
     cluster["A"].kill();
 }

@@ -11,14 +11,7 @@ fn peers_json_turns_one_survivor_into_a_cluster_with_all_data() {
     for number in 0..50 {
         cluster["A"].put(&format!("/v1/kv/before/{number}"), &number.to_string());
     }
-    let id = cluster["A"].info("agent", "node_id").or_else(|_| {
-        let this = cluster["A"].json("/v1/agent/self");
-        this["Config"]["NodeID"]
-            .as_str()
-            .map(str::to_owned)
-            .ok_or("no node id")
-    });
-    let id = id.expect("a node id");
+    let id = cluster["A"].node_id();
     for name in ["B", "C", "A"] {
         cluster[name].kill();
     }

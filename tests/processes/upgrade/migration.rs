@@ -295,13 +295,7 @@ fn tokens_keep_working() {
     }
     let path = |path: &str| format!("{path}?token={MANAGEMENT_TOKEN}");
     for name in ["D", "E"] {
-        eventually(&format!("{name} has its first token"), || {
-            let reply = cluster[name].http().get(&path("/v1/acl/token/self"));
-            match reply.map(|reply| reply.status) {
-                Ok(200) => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        });
+        cluster[name].wait_for_token(MANAGEMENT_TOKEN);
         eventually(&format!("{name} is in its catalog"), || {
             let servers = cluster[name].json(&path("/v1/catalog/service/consul"));
             match servers[0].is_object() {
