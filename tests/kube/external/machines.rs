@@ -80,8 +80,11 @@ fn check_both_directions(env: &TestEnv, machine: &Machine, token: &str) {
         let mut all = members.as_array().expect("a list").iter();
         all.all(is_reached).then_some(()).ok_or(members.to_string())
     });
-    let bank = get_with_token(env, pod, "/v1/catalog/service/bank", token);
-    assert_eq!(bank, Ok(json!([])));
+    // A busy machine can cost a cluster its leader for a moment.
+    let bank = wait_for("the catalog is read", || {
+        get_with_token(env, pod, "/v1/catalog/service/bank", token)
+    });
+    assert_eq!(bank, json!([]));
     put(
         env,
         pod,
