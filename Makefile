@@ -165,6 +165,8 @@ lint: prepare
 	$(CARGO) fmt --all --check
 	tests/lint-scripts
 	$(TIMED) step "clippy" $(CARGO) clippy --workspace --all-targets --locked -- -D warnings
+	@# --all-targets leaves out a target with `test = false`.
+	$(CARGO) clippy --workspace --test kube --locked -- -D warnings
 	$(TIMED) step "build programs" $(CARGO) build $(PROGRAMS)
 	@for crd in $(CRDS); do \
 	    target/debug/operator crd $$(basename $$crd .yaml) | diff -u $$crd - || exit 1; \
@@ -186,6 +188,7 @@ verify: lint docs
 fix:
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged
+	$(CARGO) clippy --workspace --test kube --locked --fix --allow-dirty --allow-staged
 	$(CARGO) build $(PROGRAMS)
 	for crd in $(CRDS); do target/debug/operator crd $$(basename $$crd .yaml) > $$crd; done
 	target/debug/operator crd --reference > $(CRD_REFERENCE)
