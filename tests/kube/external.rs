@@ -12,7 +12,9 @@ use std::process::Command;
 
 use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
-use tests::{Kube, Resource, TestEnv, binary, output_of, resolve_at, wait_for};
+use tests::{Kube, Resource, TestEnv, binary, resolve_at, wait_for};
+
+use crate::plugin::stdout_or_stderr;
 
 /// Lets the pods of the namespace have host ports and host paths.
 fn allow_host_access(env: &TestEnv) {
@@ -37,12 +39,7 @@ fn patch(env: &TestEnv, patch: &Value) {
 fn plugin(env: &TestEnv, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(binary("operator"));
     command.arg("kubectl").args(arguments);
-    let output = output_of(command.args(["--namespace", &env.namespace]));
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(text(&output.stderr)),
-    }
+    stdout_or_stderr(command.args(["--namespace", &env.namespace]))
 }
 
 /// A ready pod of the cluster `c` with this role.

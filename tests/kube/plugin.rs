@@ -11,6 +11,16 @@ use tests::{Http, Process, Resource, TestEnv, binary, output_of, run_command, wa
 /// Token in the configuration of a cluster. It has no effect, because ACLs are off.
 const TOKEN: &str = "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11";
 
+/// Runs a command. Returns its stdout, or only its stderr if it failed.
+pub(crate) fn stdout_or_stderr(command: &mut Command) -> Result<String, String> {
+    let output = output_of(command);
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    match output.status.success() {
+        true => Ok(text(&output.stdout)),
+        false => Err(text(&output.stderr)),
+    }
+}
+
 /// Runs the plugin, with a link to it on the PATH.
 struct Plugin<'a> {
     env: &'a TestEnv,
@@ -65,12 +75,7 @@ impl<'a> Plugin<'a> {
 
     /// Runs it. Returns its stdout, or its stderr if it failed.
     fn run(&self, arguments: &[&str]) -> Result<String, String> {
-        let output = output_of(&mut self.command(arguments));
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        match output.status.success() {
-            true => Ok(text(&output.stdout)),
-            false => Err(text(&output.stderr)),
-        }
+        stdout_or_stderr(&mut self.command(arguments))
     }
 
     #[track_caller]
