@@ -5044,7 +5044,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -5053,7 +5053,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources: [consulclusters]
@@ -5157,7 +5157,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -5186,7 +5186,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -5211,7 +5211,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -5230,7 +5230,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -5248,7 +5248,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -5267,7 +5267,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   selector:
     app.kubernetes.io/name: consulcluster-operator
@@ -5285,7 +5285,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   replicas: 1
   # The old pod releases the Lease when it ends, so a second one would not help during an update.
@@ -5315,12 +5315,12 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: "ghcr.io/consulcluster/operator:0.3.0"
+          image: "ghcr.io/consulcluster/operator:0.4.0"
           imagePullPolicy: IfNotPresent
           args: [run, --lease-name, consulcluster-operator]
           env:
             - name: OPERATOR_AGENT_IMAGE
-              value: "ghcr.io/consulcluster/agent:0.3.0"
+              value: "ghcr.io/consulcluster/agent:0.4.0"
             - name: OPERATOR_LEADER_ELECT
               value: "true"
             - name: OPERATOR_LOG
