@@ -34,6 +34,12 @@ pub trait Net: Send + Sync {
         let _ = source;
         self.connect(addr)
     }
+    /// Whether `addr` accepts a connection, which the kernel does for a frozen process too. Has no timeout.
+    fn is_listening(&self, addr: SocketAddr) -> BoxFuture<'_, bool> {
+        self.connect(addr)
+            .map(|connected| connected.is_ok())
+            .boxed()
+    }
     /// Binds a datagram socket. 0.0.0.0 is as for [`Net::listen`].
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Arc<dyn Datagrams>>>;
     /// Resolves `host`, a name or an IP address, to all its addresses, each with `port`.

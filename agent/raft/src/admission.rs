@@ -12,8 +12,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::codec::WireLogId;
+use super::consensus::SILENCE_MAX;
 use super::epochs::store::EpochStore;
 use super::epochs::{Epochs, Fork, Incarnation};
+use super::log::LogReader;
 use super::{RaftId, TypeConfig};
 
 /// How long a divergence is reported after it was last seen: several rounds of greetings.
@@ -40,9 +42,9 @@ pub struct Divergence {
 /// Why a server must not become the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Ineligible {
-    /// Its log lacks entries up to this index, which are committed.
-    #[error("its log lacks entries that are committed, up to index {0}")]
-    Behind(u64),
+    /// Its log lacks entries up to this one, which are committed.
+    #[error("its log lacks entries that are committed, up to index {}", .0.index)]
+    Behind(WireLogId),
     /// This other server was recovered without it.
     #[error("the cluster was recovered without it")]
     Superseded(RaftId),
@@ -63,23 +65,25 @@ struct Knowledge {
     divergences: BTreeMap<(RaftId, bool), (Fork, Instant)>,
     /// The latest recovery that another server has reported: its term, and that server.
     recovery: Option<(u64, RaftId)>,
-    /// Whether this process has led, or followed a leader.
-    had_leader: bool,
+    /// When this process last became the leader, or accepted a message of one.
+    had_leader: Option<Instant>,
 }
 
 /// What this server knows about the other servers' processes and histories.
 pub(super) struct Gate {
     incarnation: Incarnation,
     pub(super) epochs: Arc<EpochStore>,
+    pub(super) log: LogReader,
     /// Locked before `epochs`, where both are.
     knowledge: Mutex<Knowledge>,
 }
 
 impl Gate {
-    pub(super) fn new(incarnation: Incarnation, epochs: Arc<EpochStore>) -> Self {
+    pub(super) fn new(incarnation: Incarnation, epochs: Arc<EpochStore>, log: LogReader) -> Self {
         Self {
             incarnation,
             epochs,
+            log,
             knowledge: Mutex::default(),
         }
     }
@@ -128,8 +132,31 @@ impl Gate {
     pub(super) fn learn(&self, id: RaftId, theirs: &Epochs) -> Result<(), Fork> {
         let mut knowledge = self.lock();
         knowledge.recovery = knowledge.recovery.max(Some((theirs.recovery_term(), id)));
-        let merged = self.epochs.merge(theirs);
+        let has_leader = knowledge
+            .had_leader
+            .is_some_and(|at| at.elapsed() <= SILENCE_MAX);
+        let merged = self.epochs.merge(theirs).or_else(|fork| {
+            if has_leader || !self.follow_recovery(theirs) {
+                return Err(fork);
+            }
+            Ok(())
+        });
         merged.inspect_err(|fork| knowledge.record(id, false, *fork))
+    }
+
+    /// Accepts a recovery that has given up committed entries of which this server has only heard. Returns whether it
+    /// did.
+    fn follow_recovery(&self, theirs: &Epochs) -> bool {
+        let mut has_followed = false;
+        self.epochs.change(|own| {
+            let is_later = theirs.recovery_term() > own.recovery_term();
+            let last = self.log.last().filter(|_| is_later);
+            if let Some(Ok(merged)) = last.map(|last| own.up_to(last.into()).merged(theirs)) {
+                (*own, has_followed) = (merged, true);
+            }
+            has_followed
+        });
+        has_followed
     }
 
     /// Compares the history with that of a process which is not known to hold `id`. Learns nothing from it.
@@ -152,24 +179,26 @@ impl Gate {
 
     /// Records that this server leads `term`.
     pub(super) fn record_own_leadership(&self, term: u64) {
-        self.lock().had_leader = true;
+        self.lock().had_leader = Some(Instant::now());
         (self.epochs).change(|epochs| epochs.record_leader(term, self.incarnation));
     }
 
-    /// Checks that a leader's request replaces no committed entry, and records who leads its term. `leader` is `None`
-    /// for a server of an earlier release.
-    pub(super) fn check_append(
+    /// Whether a leader's request may reach Raft: it replaces no committed entry, and no later leader is known. Records
+    /// who leads its term. `leader` is `None` for a server of an earlier release.
+    pub(super) fn admits_append(
         &self,
         leader: Option<Incarnation>,
         request: &AppendEntriesRequest<TypeConfig>,
         own_term: u64,
-    ) -> Result<(), Fork> {
+    ) -> bool {
         let term = request.vote.leader_id.term;
         let mut knowledge = self.lock();
-        let mut checked = Ok(());
+        let (mut checked, mut is_deposed) = (Ok(()), false);
         self.epochs.change(|epochs| {
-            // A deposed leader may have entries that were replaced. Raft tells it so.
+            // A deposed leader may have entries that were replaced. Raft tells it so, unless this server's disk has
+            // forgotten the later term.
             if term < own_term.max(epochs.last_term()) {
+                is_deposed = term >= own_term && !knowledge.has_recovery_after(term, epochs);
                 return false;
             }
             // What holds for both ends of a term holds for the entries between them.
@@ -180,17 +209,49 @@ impl Gate {
                 Some((known, leader)) if known != leader => Err(Fork::Leaders(term)),
                 _ => ids.try_for_each(|id| epochs.check_entry(id.into())),
             };
-            knowledge.had_leader |= checked.is_ok();
+            if checked.is_ok() {
+                knowledge.had_leader = Some(Instant::now());
+            }
             checked.is_ok() && leader.is_some_and(|leader| epochs.record_leader(term, leader))
         });
-        checked.inspect_err(|fork| knowledge.record(request.vote.leader_id.voted_for, false, *fork))
+        if let Err(fork) = checked {
+            knowledge.record(request.vote.leader_id.voted_for, false, fork);
+        }
+        checked.is_ok() && !is_deposed
+    }
+
+    /// Whether this server, as the leader of `term`, knows of a later leader, or of committed entries that its log
+    /// contradicts.
+    pub(super) fn is_superseded(&self, term: u64) -> bool {
+        let knowledge = self.lock();
+        let epochs = self.epochs.lock();
+        let (is_recovered, last_term) = (
+            knowledge.has_recovery_after(term, &epochs),
+            epochs.last_term(),
+        );
+        drop(epochs);
+        !is_recovered && (last_term > term || self.contradicted_commit().is_some())
+    }
+
+    /// The last committed entry, if this server's log has another one in its place, or could not be continued to it.
+    /// The end of such a log can never be committed, however late its term is.
+    pub(super) fn contradicted_commit(&self) -> Option<WireLogId> {
+        let epochs = self.epochs.lock();
+        let (committed, last) = (epochs.last_committed()?, self.log.last()?);
+        let own_term = self.log.term_at(committed.index);
+        let differs = own_term.is_some_and(|term| term != committed.term);
+        (differs || epochs.check_entry(last.into()).is_err()).then_some(committed)
     }
 
     /// Checks that a log which ends with `last` has every entry that is known to be committed. Raft sees to that by
     /// itself, unless a voter's disk has gone back in time.
     pub(super) fn check_candidate(&self, last: Option<WireLogId>) -> Result<(), Ineligible> {
-        match self.epochs.lock().last_committed() {
-            Some(committed) if last < Some(committed) => Err(Ineligible::Behind(committed.index)),
+        let epochs = self.epochs.lock();
+        let contradicts = last.is_some_and(|last| epochs.check_entry(last).is_err());
+        match epochs.last_committed() {
+            Some(committed) if last < Some(committed) || contradicts => {
+                Err(Ineligible::Behind(committed))
+            }
             _ => Ok(()),
         }
     }
@@ -199,13 +260,19 @@ impl Gate {
     pub(super) fn check_own_candidacy(&self, last: Option<WireLogId>) -> Result<(), Ineligible> {
         let knowledge = self.lock();
         // A cluster that runs is never stopped by another one.
-        if let Some((term, id)) = knowledge.recovery.filter(|_| !knowledge.had_leader) {
+        if let Some((term, id)) = knowledge
+            .recovery
+            .filter(|_| knowledge.had_leader.is_none())
+        {
             let epochs = self.epochs.lock();
             if term > epochs.recovery_term() && !epochs.is_recovering() {
                 return Err(Ineligible::Superseded(id));
             }
         }
-        self.check_candidate(last)
+        match self.contradicted_commit() {
+            Some(committed) => Err(Ineligible::Behind(committed)),
+            None => self.check_candidate(last),
+        }
     }
 
     /// The servers with another history that this one is in contact with.
@@ -246,6 +313,13 @@ impl Gate {
 }
 
 impl Knowledge {
+    /// Whether a server was recovered after `term`. That stops no leader: a cluster that runs is never stopped by another
+    /// one.
+    fn has_recovery_after(&self, term: u64, epochs: &Epochs) -> bool {
+        let reported = self.recovery.map_or(0, |(recovery, _)| recovery);
+        reported.max(epochs.recovery_term()) > term
+    }
+
     fn record(&mut self, id: RaftId, is_copy: bool, fork: Fork) {
         let seen = (fork, Instant::now());
         self.divergences.insert((id, is_copy), seen);

@@ -23,7 +23,7 @@ use super::error::{Error, stopped, write_error};
 use super::greeting::Greeter;
 use super::identity::{self, Identity};
 use super::inspect::Inspector;
-use super::lease::{Lease, quorum};
+use super::lease::{Lease, leads_with_own_entry, quorum};
 use super::log::{DiskSpace, LogReader, LogStore};
 use super::network::{AddressBook, Factory, Shared as NetworkShared};
 use super::recovery::QuorumRecovery;
@@ -31,6 +31,7 @@ use super::service::Service;
 use super::snapshot::SnapshotStore;
 use super::state_machine::StateMachine;
 use super::status::{Status, StatusWatch};
+use super::supervisor::Supervisor;
 use super::{PeerNode, RaftId, TypeConfig, compaction, election, log, recovery, snapshot};
 use crate::SharedStore;
 use crate::transport::{Pool, Purpose, Reconnects, Versions};
@@ -38,6 +39,7 @@ use agent_env::Env;
 use agent_state::Outcome;
 
 mod other_servers;
+mod transfer;
 
 /// Longest silence of a leader, or of its quorum, after which it counts as gone: far above the heartbeat interval and any
 /// pause of a busy machine. With a quorum, another leader is elected sooner.
@@ -128,6 +130,7 @@ pub struct Consensus {
     addresses: AddressBook,
     network: Arc<NetworkShared>,
     greeter: Arc<Greeter>,
+    supervisor: Arc<Supervisor>,
     lease: Arc<Lease>,
     contacts: Arc<Contacts>,
     proposals: Arc<ProposalBatcher>,
@@ -139,7 +142,7 @@ pub struct Consensus {
     reader: LogReader,
     /// Held while the configuration is changed.
     changes: Arc<tokio::sync::Mutex<()>>,
-    tasks: Arc<[AbortOnDropHandle<()>; 5]>,
+    tasks: Arc<[AbortOnDropHandle<()>; 6]>,
 }
 
 impl Consensus {
@@ -183,7 +186,7 @@ impl Consensus {
         let network = Arc::new(NetworkShared {
             env: env.clone(),
             identity: identity.clone(),
-            gate: Gate::new(env.random.next_u64(), epochs.clone()),
+            gate: Gate::new(env.random.next_u64(), epochs.clone(), log.reader()),
             addresses: addresses.clone(),
             votes: Pool::new(
                 env.net.clone(),
@@ -195,6 +198,7 @@ impl Consensus {
             reconnects: Reconnects::new(env.random.clone()),
             replaced: ArcSwap::default(),
             contacts: contacts.clone(),
+            freshness: std::sync::Mutex::default(),
             timeout: options.election_timeout_max * 2,
         });
         let machine = StateMachine::new(shared, snapshots.clone(), epochs.clone());
@@ -211,7 +215,15 @@ impl Consensus {
         let raft = Raft::new(identity.raft_id(), config, factory, log, machine)
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
-        let greeter = Arc::new(Greeter::new(network.clone(), raft.metrics()));
+        // Whoever recovers a server has decided to continue with its disk.
+        let needs_roll_call = has_data && !epochs.lock().is_recovering();
+        // The roll call needs the voters.
+        let _ = raft.with_raft_state(|_| ()).await;
+        let greeter = Arc::new(Greeter::new(
+            network.clone(),
+            raft.metrics(),
+            needs_roll_call,
+        ));
         let service = Service::new(
             network.clone(),
             greeter.clone(),
@@ -220,12 +232,17 @@ impl Consensus {
             snapshots.clone(),
             vote_delay,
         );
-        let is_eligible = {
-            let (network, log) = (network.clone(), reader.clone());
-            move || other_servers::ineligible(&network, &log).is_none()
-        };
-        let eligibility =
-            election::follow(raft.clone(), disk_space.clone(), vote_delay, is_eligible);
+        let lease = Arc::new(Lease::new(options.election_timeout_max));
+        let supervisor = Arc::new(Supervisor {
+            raft: raft.clone(),
+            network: network.clone(),
+            greeter: greeter.clone(),
+            log: reader.clone(),
+            lease: lease.clone(),
+            disk_space: disk_space.clone(),
+            progress: std::sync::Mutex::default(),
+        });
+        let abstains_until = tokio::time::Instant::now() + vote_delay.unwrap_or_default();
         let compaction = compaction::follow(
             raft.clone(),
             reader.clone(),
@@ -234,13 +251,13 @@ impl Consensus {
             options,
         );
         let tasks = [
-            tokio::spawn(eligibility),
+            tokio::spawn(supervisor.clone().run(abstains_until)),
             tokio::spawn(compaction),
             tokio::spawn(election::record_leaderships(raft.clone(), network.clone())),
             tokio::spawn(epochs.keep_saved(unsaved)),
             tokio::spawn(greeter.clone().run()),
+            tokio::spawn(greeter.clone().call_roll()),
         ];
-        let lease = Arc::new(Lease::new(options.election_timeout_max));
         let direct = DirectConfirmation::new(&raft, reader.clone(), network.clone(), lease.clone());
         Ok(Self {
             metrics: raft.metrics(),
@@ -258,6 +275,7 @@ impl Consensus {
             addresses,
             network,
             greeter,
+            supervisor,
             lease,
             changes: Arc::default(),
         })
@@ -292,6 +310,7 @@ impl Consensus {
     /// The current state of Raft. Copies the whole configuration: do not call it for each request.
     pub fn status(&self) -> Status {
         let mut status = Status::of(&self.metrics.borrow_watched(), self.reader.last());
+        status.stall = self.supervisor.stall();
         status.lacking_space = self.greeter.lacking_space();
         if self.check_disk_space().is_err() {
             status.lacking_space.insert(status.id);
@@ -402,6 +421,22 @@ impl Consensus {
             true => silence,
             false => Duration::ZERO,
         })
+    }
+
+    /// Time since this server's state was last known to have every committed entry. `None` until this process has caught
+    /// up with a leader: its state may be empty, and must not be used for reads (safety rule 15).
+    pub fn state_age(&self) -> Option<Duration> {
+        let metrics = self.metrics.borrow_watched();
+        let (leads, applied) = (leads_with_own_entry(&metrics), metrics.last_applied);
+        drop(metrics);
+        if leads {
+            return self.last_contact();
+        }
+        let current_at = self
+            .network
+            .freshness()
+            .current_at(applied.map(|id| id.index));
+        current_at.map(|at| at.elapsed())
     }
 
     /// Whether this server knows a leader that has a quorum. Raft itself goes on naming the last leader when the quorum
@@ -592,21 +627,6 @@ impl Consensus {
         Ok(())
     }
 
-    /// Transfers leadership to `to`. Returns when this server is no longer the leader, or an error after `timeout`.
-    pub async fn transfer_leader(&self, to: RaftId, timeout: Duration) -> Result<(), Error> {
-        // The others may elect the next leader while this one's lease would still last.
-        self.lease.waive(self.term());
-        self.raft
-            .trigger()
-            .transfer_leader(to)
-            .await
-            .map_err(|e| Error::Stopped(e.to_string()))?;
-        let done = self.wait_until(|status| (!status.is_leader()).then_some(()));
-        tokio::time::timeout(timeout, done).await.map_err(|_| {
-            Error::Refused(format!("server {to} did not take over within {timeout:?}"))
-        })
-    }
-
     /// Stops Raft. Data on disk stays; other servers are not informed.
     pub async fn shutdown(&self) {
         for task in self.tasks.iter() {
@@ -651,10 +671,12 @@ fn config(options: Options, elect: bool) -> Config {
         enable_leader_restore: Some(false),
         // A follower whose disk went back in time gets the entries again. `admission` keeps its vote from doing harm.
         allow_log_reversion: Some(true),
-        // openraft allocates these queues in full, with 400 bytes per element: its defaults of 65536 would take 26 MB
-        // of an idle server. When they are full, callers wait.
+        // When this queue is full, callers wait.
         api_channel_size: Some(2048),
-        notification_channel_size: Some(1024),
+        // These must never be full: the core sends to its own notification queue, and core and state machine send to each
+        // other. They take memory only for what they hold. `supervisor` stops the ticks while the core waits for the disk.
+        notification_channel_size: Some(1 << 30),
+        state_machine_channel_size: Some(1 << 30),
         backoff: "20ms 40ms 80ms ...500ms".to_owned(),
         ..Config::default()
     }

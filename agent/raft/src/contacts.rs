@@ -43,6 +43,8 @@ pub(super) struct Contacts {
     /// Term and send time of the latest confirmed message.
     last: Mutex<BTreeMap<RaftId, (u64, Instant)>>,
     changed: Notify,
+    /// When each server last said that it lacks an entry.
+    conflicts: Mutex<BTreeMap<RaftId, Instant>>,
 }
 
 impl Contacts {
@@ -53,6 +55,31 @@ impl Contacts {
         *latest = (*latest).max((term, sent));
         drop(last);
         self.changed.notify_waiters();
+    }
+
+    /// Whether `from` has confirmed a message that the leader of `term` did not send before `time`.
+    pub(super) fn has_confirmed_since(&self, from: RaftId, term: u64, time: Instant) -> bool {
+        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        last.get(&from)
+            .is_some_and(|(of, sent)| *of == term && *sent >= time)
+    }
+
+    /// Records that `from` has said at `now` that it lacks an entry.
+    pub(super) fn conflicted(&self, from: RaftId, now: Instant) {
+        let mut conflicts = self
+            .conflicts
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        conflicts.insert(from, now);
+    }
+
+    /// Whether the response to a request that was sent at `sent` may be from before `from` lost entries.
+    pub(super) fn is_outdated(&self, from: RaftId, sent: Instant) -> bool {
+        let conflicts = self
+            .conflicts
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        conflicts.get(&from).is_some_and(|at| sent < *at)
     }
 
     /// The latest time that a majority of each voter set has confirmed, for the leader of `term`.

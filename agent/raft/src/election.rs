@@ -1,35 +1,89 @@
-//! Allows or forbids this server to start elections: not right after a restart, and not on a full disk. Records the
-//! elections that it wins.
+//! Decides whether this server may start an election, and whether a leader must step down. Records the elections that it
+//! wins.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Raft, ServerState};
-use tokio::sync::watch;
 
 use super::TypeConfig;
-use super::log::DiskSpace;
+use super::log::DiskWait;
 use super::network::Shared as Network;
 use super::state_machine::StateMachine;
 
-/// Interval of checks whether a server that is behind has caught up.
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+/// Time for which a leader waits for its successor. The others elect a leader sooner, if they can.
+const TRANSFER_TIME_MAX: Duration = Duration::from_millis(1500);
+
+/// Time without a commit after which a leader leaves it to others: several timeouts of an append.
+const STALL_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Time to save a vote from which the disk counts as slow: an election then takes longer than its timeout.
+const SLOW_VOTE: Duration = Duration::from_millis(50);
+
+/// Longest time that a server with a slow disk gives an election.
+pub(super) const ELECTION_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// The facts that decide whether this server may start an election.
 #[derive(Debug, Clone, Copy)]
-struct Conditions {
+pub(super) struct Candidacy {
+    /// Whether it has heard of the others since its start, and lacks no entry that they know to be committed.
+    pub(super) is_eligible: bool,
     /// Whether the log has space for more entries.
-    has_space: bool,
+    pub(super) has_space: bool,
     /// Whether this server is the only voter.
-    only_voter: bool,
+    pub(super) only_voter: bool,
+    /// The last time that Raft waited for the disk, which it does for each vote.
+    pub(super) last_disk_wait: Option<DiskWait>,
 }
 
 /// Returns whether a server may start an election.
 ///
 /// A leader with a full disk cannot append anything. The only voter leads all the same, so that it can answer reads.
-fn may_campaign(conditions: Conditions) -> bool {
-    conditions.has_space || conditions.only_voter
+pub(super) fn may_campaign(candidacy: Candidacy) -> bool {
+    // After a server's own vote, an election needs the votes of the others and two more syncs of the winner. Another
+    // election would only replace it.
+    let is_electing = candidacy.last_disk_wait.is_some_and(|wait| {
+        wait.time >= SLOW_VOTE && wait.ago < (wait.time * 4).min(ELECTION_TIME_MAX)
+    });
+    candidacy.is_eligible && (candidacy.only_voter || (candidacy.has_space && !is_electing))
+}
+
+/// The facts that decide whether a leader stays in office.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Leadership {
+    /// Whether it knows of a later leader, or of committed entries that its log contradicts.
+    pub(super) is_superseded: bool,
+    /// Time since it began to transfer its leadership.
+    pub(super) transfer_time: Option<Duration>,
+    /// Time for which it has committed nothing, although the other voters could do so without it.
+    pub(super) stall_time: Option<Duration>,
+}
+
+/// Why a leader steps down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(super) enum StepDown {
+    #[error("another server knows of a later leader, or of committed entries that this log lacks")]
+    Superseded,
+    #[error("no server has taken over the leadership")]
+    TransferExpired,
+    #[error(
+        "the other voters respond to heartbeats, but entries do not reach them: check the network and its MTU"
+    )]
+    NoCommit,
+}
+
+/// Returns why a leader must step down, if it must.
+pub(super) fn reason_to_step_down(leadership: Leadership) -> Option<StepDown> {
+    if leadership.is_superseded {
+        Some(StepDown::Superseded)
+    } else if leadership.transfer_time >= Some(TRANSFER_TIME_MAX) {
+        Some(StepDown::TransferExpired)
+    } else if leadership.stall_time >= Some(STALL_TIME_MAX) {
+        Some(StepDown::NoCommit)
+    } else {
+        None
+    }
 }
 
 /// Records each term that this process leads.
@@ -52,45 +106,16 @@ pub(super) async fn record_leaderships(
     }
 }
 
-/// Waits for `vote_delay`, then enables and disables elections as the free disk space changes.
-pub(super) async fn follow(
-    raft: Raft<TypeConfig, StateMachine>,
-    mut disk_space: watch::Receiver<DiskSpace>,
-    vote_delay: Option<Duration>,
-    is_eligible: impl Fn() -> bool,
-) {
-    if let Some(vote_delay) = vote_delay {
-        tokio::time::sleep(vote_delay).await;
-    }
-    // Requests for votes are checked one by one. But a disk from the time of the bootstrap makes this server the only
-    // voter, which asks nobody.
-    while !is_eligible() {
-        tokio::time::sleep(CATCH_UP_INTERVAL).await;
-    }
-    let id = *raft.node_id();
-    let metrics = raft.metrics();
-    loop {
-        let has_space = disk_space.borrow_and_update().lacking().is_none();
-        let only_voter = {
-            let metrics = metrics.borrow_watched();
-            metrics
-                .membership_config
-                .voter_ids()
-                .all(|voter| voter == id)
-        };
-        raft.runtime_config().elect(may_campaign(Conditions {
-            has_space,
-            only_voter,
-        }));
-        if disk_space.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const WELL: Candidacy = Candidacy {
+        is_eligible: true,
+        has_space: true,
+        only_voter: false,
+        last_disk_wait: None,
+    };
 
     #[test]
     fn server_with_a_full_disk_campaigns_only_if_it_is_the_only_voter() {
@@ -100,11 +125,58 @@ mod tests {
             (false, true, true),
             (false, false, false),
         ] {
-            let conditions = Conditions {
+            let candidacy = Candidacy {
                 has_space,
                 only_voter,
+                ..WELL
             };
-            assert_eq!(may_campaign(conditions), expected);
+            assert_eq!(may_campaign(candidacy), expected);
         }
+    }
+
+    #[test]
+    fn only_voter_that_lacks_committed_entries_does_not_elect_itself() {
+        assert!(!may_campaign(Candidacy {
+            is_eligible: false,
+            only_voter: true,
+            ..WELL
+        }));
+    }
+
+    #[test]
+    fn slow_disk_gives_an_election_more_time_but_not_as_long_as_a_stall_lasted() {
+        let campaigns = |time_ms, ago_ms| {
+            let wait = DiskWait {
+                time: Duration::from_millis(time_ms),
+                ago: Duration::from_millis(ago_ms),
+                has_ended: true,
+            };
+            may_campaign(Candidacy {
+                last_disk_wait: Some(wait),
+                ..WELL
+            })
+        };
+        assert!(campaigns(5, 0));
+        assert!(!campaigns(500, 1999));
+        assert!(campaigns(500, 2000));
+        assert!(campaigns(60_000, 4000));
+    }
+
+    #[test]
+    fn leader_steps_down_when_a_transfer_or_a_stall_has_lasted() {
+        let reason = |transfer_time, stall_time| {
+            reason_to_step_down(Leadership {
+                is_superseded: false,
+                transfer_time,
+                stall_time,
+            })
+        };
+        let short = Some(Duration::from_secs(1));
+        assert_eq!(reason(short, short), None);
+        assert_eq!(
+            reason(Some(TRANSFER_TIME_MAX), None),
+            Some(StepDown::TransferExpired)
+        );
+        assert_eq!(reason(None, Some(STALL_TIME_MAX)), Some(StepDown::NoCommit));
     }
 }

@@ -166,6 +166,13 @@ impl Epochs {
         Ok(all)
     }
 
+    /// This list without what it says about entries after `last`.
+    pub(super) fn up_to(&self, last: WireLogId) -> Self {
+        let mut own = self.clone();
+        own.forget_after(last);
+        own
+    }
+
     /// Whether the two differ in more than the end of the last term, which moves with every write.
     pub(super) fn differs_in_substance(&self, other: &Self) -> bool {
         let outline = |(term, epoch): (&u64, &Epoch)| {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,9 +13,9 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::admission::Hello;
@@ -23,6 +24,7 @@ use super::contacts::Quorum;
 use super::lease::quorum;
 use super::log::DiskSpace;
 use super::network::Shared as Network;
+use super::roll_call::{Presence, RollCall};
 use super::{RaftId, TypeConfig};
 use crate::transport::IDENTIFIED_SINCE;
 
@@ -35,6 +37,9 @@ const TROUBLE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long another server must report that it cannot reach this one before that counts. After a partition it takes a
 /// [`TROUBLE_INTERVAL`] and a timeout to notice that it can again.
 const UNREACHABLE_TIME_MIN: Duration = Duration::from_secs(3);
+
+/// Time between two checks of the roll call while nobody responds.
+const ROLL_CALL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The answer to a greeting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,11 +64,17 @@ pub(super) enum Distrust {
 /// Outcome of the last greeting of a server.
 #[derive(Debug, Clone, Copy, Default)]
 struct Contact {
-    failed: bool,
+    presence: Presence,
     lost_quorum: bool,
     lacks_space: bool,
     /// Since when it says that it cannot reach this server.
     blocked_since: Option<Instant>,
+}
+
+impl Contact {
+    fn has_failed(self) -> bool {
+        matches!(self.presence, Presence::Absent | Presence::Unresponsive)
+    }
 }
 
 /// Greets the other servers.
@@ -75,12 +86,17 @@ pub(super) struct Greeter {
     greeted: Mutex<BTreeMap<(RaftId, SocketAddr), Instant>>,
     /// Notified when a server must be greeted at once.
     news: Notify,
+    /// The servers that have said what they know since the start. `None` once the roll call is complete.
+    responded: watch::Sender<Option<BTreeSet<RaftId>>>,
+    has_join_ended: AtomicBool,
 }
 
 impl Greeter {
+    /// With `needs_roll_call`, this server takes no part in Raft until [`Self::call_roll`] has ended.
     pub(super) fn new(
         network: Arc<Network>,
         metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
+        needs_roll_call: bool,
     ) -> Self {
         Self {
             network,
@@ -88,7 +104,80 @@ impl Greeter {
             contacts: Mutex::default(),
             greeted: Mutex::default(),
             news: Notify::new(),
+            responded: watch::Sender::new(needs_roll_call.then(BTreeSet::new)),
+            has_join_ended: AtomicBool::new(false),
         }
+    }
+
+    /// Returns when the roll call is complete.
+    pub(super) async fn call_roll(self: Arc<Self>) {
+        let (started, mut responses) = (Instant::now(), self.responded.subscribe());
+        while !self.is_roll_call_complete() && !self.roll_call(started.elapsed()).is_complete() {
+            // Most of the evidence comes without a notification.
+            let _ = timeout(ROLL_CALL_INTERVAL, responses.changed()).await;
+        }
+        self.responded.send_replace(None);
+    }
+
+    pub(super) fn is_roll_call_complete(&self) -> bool {
+        self.responded.borrow().is_none()
+    }
+
+    pub(super) async fn wait_for_roll_call(&self) {
+        // The sender is part of `self`, so this cannot fail.
+        let _ = self.responded.subscribe().wait_for(Option::is_none).await;
+    }
+
+    /// Records that every remembered member and every address of `retry_join` has been tried.
+    pub(super) fn record_end_of_join(&self) {
+        self.has_join_ended.store(true, Ordering::Relaxed);
+    }
+
+    fn roll_call(&self, elapsed: Duration) -> RollCall {
+        let responded = self.responded.borrow().clone().unwrap_or_default();
+        let voters: BTreeSet<_> = self
+            .metrics
+            .borrow_watched()
+            .membership_config
+            .voter_ids()
+            .collect();
+        let mut call = RollCall {
+            has_join_ended: self.has_join_ended.load(Ordering::Relaxed),
+            elapsed,
+            ..RollCall::default()
+        };
+        for id in self.servers().into_keys() {
+            let group = if voters.contains(&id) {
+                &mut call.voters
+            } else {
+                &mut call.members
+            };
+            group.push(if responded.contains(&id) {
+                Presence::Responded
+            } else {
+                self.contact(id).presence
+            });
+        }
+        call
+    }
+
+    /// During the roll call, learns from a process that claims to be `id`, whose known address is dead. It has moved,
+    /// and gossip may find that out only after an election.
+    fn learn_from_moved(&self, id: RaftId, hello: &Hello) {
+        let is_gone = self.contact(id).presence == Presence::Absent || self.address(id).is_none();
+        if is_gone && !self.is_roll_call_complete() {
+            self.learn_from_new_process(id, hello);
+        }
+    }
+
+    fn learn_from_new_process(&self, id: RaftId, hello: &Hello) {
+        let gate = &self.network.gate;
+        if !self.is_left_out(id) && gate.learn(id, &hello.epochs).is_ok() {
+            // If this server's disk went back in time, it must still know that after its next restart.
+            gate.epochs.change(|_| true);
+        }
+        self.responded
+            .send_if_modified(|all| all.as_mut().is_some_and(|all| all.insert(id)));
     }
 
     /// Greets every known server, again and again.
@@ -146,6 +235,7 @@ impl Greeter {
                 self.greet(id, address).await;
             }
             replaced = gate.holds(id, address, hello.incarnation).ok_or_else(|| {
+                self.learn_from_moved(id, hello);
                 Distrust::Refused(format!(
                     "raft server {id} is known at {address}, and the sender does not answer there"
                 ))
@@ -159,6 +249,7 @@ impl Greeter {
     /// Answers the greeting of a process that claims to be `id`. Asks nobody: that process may be waiting for this one.
     pub(super) fn answer(&self, id: RaftId, hello: &Hello, space: &DiskSpace) -> Greeting {
         self.network.gate.compare(id, hello);
+        self.learn_from_moved(id, hello);
         let metrics = self.metrics.borrow_watched();
         let is_silent = match quorum(&metrics, &self.network.contacts) {
             Quorum::At(confirmed) => confirmed.elapsed() > SILENCE_MAX,
@@ -168,7 +259,7 @@ impl Greeter {
         drop(metrics);
         Greeting {
             hello: self.network.gate.hello(),
-            cannot_reach_you: self.contact(id).failed,
+            cannot_reach_you: self.contact(id).has_failed(),
             lost_quorum,
             lacks_space: space.lacking().is_some(),
         }
@@ -217,13 +308,21 @@ impl Greeter {
     }
 
     async fn greet(&self, id: RaftId, address: SocketAddr) {
+        let started = Instant::now();
         let answer = self.network.greet(id, address).await;
+        let presence = match answer {
+            Ok(_) => Presence::Responded,
+            Err(_) if self.is_unresponsive(address, started.elapsed()).await => {
+                Presence::Unresponsive
+            }
+            Err(_) => Presence::Absent,
+        };
         // The server has moved meanwhile.
         if self.address(id) != Some(address) {
             return;
         }
         let mut contact = Contact {
-            failed: answer.is_err(),
+            presence,
             ..Contact::default()
         };
         if let Ok(Some(Greeting {
@@ -236,15 +335,29 @@ impl Greeter {
             let gate = &self.network.gate;
             let is_new = gate.holds(id, address, hello.incarnation).is_none();
             gate.set_holder(id, address, hello.incarnation);
-            if !self.is_left_out(id) && gate.learn(id, &hello.epochs).is_ok() && is_new {
-                // If this server's disk went back in time, it must still know that after its next restart.
-                gate.epochs.change(|_| true);
+            if is_new {
+                self.learn_from_new_process(id, &hello);
+            } else if !self.is_left_out(id) {
+                // The gate records a fork.
+                let _ = gate.learn(id, &hello.epochs);
             }
             let since = self.contact(id).blocked_since.unwrap_or_else(Instant::now);
             contact.blocked_since = cannot_reach_you.then_some(since);
             (contact.lost_quorum, contact.lacks_space) = (lost_quorum, lacks_space);
         }
         lock(&self.contacts).insert(id, contact);
+    }
+
+    /// Whether a process listens at `address`, where a greeting has failed after `time`. Only the roll call needs to know.
+    async fn is_unresponsive(&self, address: SocketAddr, time: Duration) -> bool {
+        let Network {
+            env,
+            timeout: limit,
+            ..
+        } = &*self.network;
+        time >= *limit
+            && !self.is_roll_call_complete()
+            && timeout(*limit, env.net.is_listening(address)).await == Ok(true)
     }
 
     /// Whether this server is being recovered, and `id` is not among the remaining servers. What that one has committed
@@ -279,7 +392,7 @@ impl Greeter {
     fn interval(&self, id: RaftId) -> Duration {
         let contact = self.contact(id);
         // A server that is neither a peer nor reachable may stay in gossip for days.
-        let is_missed = contact.failed && self.configured_address(id).is_some();
+        let is_missed = contact.has_failed() && self.configured_address(id).is_some();
         match is_missed
             || contact.lost_quorum
             || contact.lacks_space

@@ -14,10 +14,12 @@
 //! that are suspended, or use `consistent` reads there.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use openraft::type_config::alias::InstantOf;
 use openraft::{RaftMetrics, ServerState};
+use tokio::time::Instant;
 
 use super::TypeConfig;
 use super::contacts::{Contacts, Quorum};
@@ -29,6 +31,8 @@ pub(super) struct Lease {
     length: Duration,
     /// The last term in which leadership was transferred; 0 for none.
     waived: AtomicU64,
+    /// When that was.
+    waived_at: Mutex<Option<Instant>>,
 }
 
 /// A lease that a quorum has confirmed.
@@ -44,6 +48,7 @@ impl Lease {
         Self {
             length,
             waived: AtomicU64::new(0),
+            waived_at: Mutex::default(),
         }
     }
 
@@ -54,7 +59,22 @@ impl Lease {
 
     /// Gives up the lease of this term for good.
     pub(super) fn waive(&self, term: u64) {
-        self.waived.fetch_max(term, Ordering::SeqCst);
+        let mut at = self
+            .waived_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if self.waived.fetch_max(term, Ordering::SeqCst) < term {
+            *at = Some(Instant::now());
+        }
+    }
+
+    /// When the lease of this term was given up, if it was.
+    pub(super) fn waived_at(&self, term: u64) -> Option<Instant> {
+        let at = self
+            .waived_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        at.filter(|_| self.is_waived(term))
     }
 
     pub(super) fn is_waived(&self, term: u64) -> bool {
@@ -104,7 +124,7 @@ impl Lease {
 }
 
 /// Whether this server leads, and has applied an entry of its term.
-fn leads_with_own_entry(metrics: &RaftMetrics<TypeConfig>) -> bool {
+pub(super) fn leads_with_own_entry(metrics: &RaftMetrics<TypeConfig>) -> bool {
     let applied = metrics.last_applied.map(|id| id.leader_id.term);
     metrics.state == ServerState::Leader && applied == Some(metrics.current_term)
 }

@@ -34,11 +34,13 @@ use self::index::Index;
 use self::record::Record;
 use self::shared::{Shared, Urgency};
 use self::writer::{Completion, LogEnd, Writer};
+use super::progress::Sample;
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use agent_env::Disk;
 
 mod allocator;
 mod changes;
+mod disk_wait;
 mod error;
 mod index;
 mod read;
@@ -51,6 +53,7 @@ mod spares;
 mod writer;
 
 pub(super) use changes::LogCursor;
+pub(crate) use disk_wait::DiskWait;
 pub use error::Error;
 pub(crate) use segment::VERSION;
 pub use space::DiskSpace;
@@ -316,11 +319,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.submit_and_wait(|index| {
+        let saved = self.submit_and_wait(|index| {
             index.set_vote(*vote);
             Ok(vec![Record::Vote(*vote)])
-        })
-        .await
+        });
+        self.shared().disk_waits().record(saved).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
@@ -342,7 +345,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        self.shared().wait_for_queue_space().await;
+        let shared = self.shared();
+        if !shared.has_queue_space() {
+            shared
+                .disk_waits()
+                .record(shared.wait_for_queue_space())
+                .await;
+        }
         let change = |index: &mut Index| {
             check_entries(index, &entries)?;
             for entry in &entries {
@@ -378,6 +387,32 @@ impl LogReader {
     /// The last entry, committed or not.
     pub fn last(&self) -> Option<LogId> {
         self.shared.index().state().last
+    }
+
+    /// The term of the entry at `index`; `None` if that is purged or beyond the end.
+    pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
+        Some(self.shared.index().location(index)?.term)
+    }
+
+    /// The current or last time that openraft has waited for the disk.
+    pub(crate) fn last_disk_wait(&self) -> Option<DiskWait> {
+        self.shared.disk_waits().last()
+    }
+
+    /// Whether openraft waits for the disk now.
+    pub(crate) fn is_waiting_for_disk(&self) -> bool {
+        self.last_disk_wait().is_some_and(|wait| !wait.has_ended)
+    }
+
+    /// The number of syncs, and whether an entry or a vote waits for one.
+    pub(crate) fn sync_progress(&self) -> Sample {
+        let last = self
+            .last()
+            .and_then(|id| self.shared.index().location(id.index));
+        Sample {
+            completed: self.shared.metrics().syncs,
+            has_work: last.is_some_and(|last| last.segment == 0) || self.is_waiting_for_disk(),
+        }
     }
 
     /// The files of the log, oldest first. The last one is being written.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -32,8 +32,11 @@ use super::admission::Gate;
 use super::blocking::run_blocking;
 use super::codec::{WireVote, decode, encode};
 use super::contacts::Contacts;
+use super::election::ELECTION_TIME_MAX;
 use super::greeting::Greeting;
 use super::identity::Identity;
+use super::progress::Freshness;
+use super::runtime::outlast_timeout;
 use super::state_machine::{Content, Snapshot};
 use super::types::Vote;
 use super::wire::{
@@ -87,11 +90,18 @@ pub(super) struct Shared {
     /// Cancelled when the other connections than those for votes must be replaced.
     pub(super) replaced: ArcSwap<CancellationToken>,
     pub(super) contacts: Arc<Contacts>,
+    pub(super) freshness: Mutex<Freshness>,
     /// Time limit for a response, except for snapshots.
     pub(super) timeout: Duration,
 }
 
 impl Shared {
+    pub(super) fn freshness(&self) -> MutexGuard<'_, Freshness> {
+        self.freshness
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Replaces all connections, because they were opened under other settings.
     pub(super) fn replace_connections(&self) {
         self.votes.replace_connections();
@@ -236,10 +246,19 @@ fn admitted<T: DeserializeOwned>(bytes: &[u8]) -> RpcResult<T> {
     }
 }
 
-/// Time limit for a vote request. Slightly shorter than openraft's own, so that the connection pool learns that the
+/// Time limit for a pre-vote request. Slightly shorter than openraft's own, so that the connection pool learns that the
 /// connection is silent before openraft drops the call.
-fn vote_timeout(option: &RPCOption) -> Duration {
+fn pre_vote_timeout(option: &RPCOption) -> Duration {
     option.hard_ttl() * 9 / 10
+}
+
+/// Removes the vote from a response to a pre-vote for `term`, unless it is of that term or a later one. openraft would take
+/// the vote for its former leader as news, end its round of pre-votes and restart its election timer.
+fn without_old_vote(mut response: VoteResponse<TypeConfig>, term: u64) -> VoteResponse<TypeConfig> {
+    if response.vote.leader_id.term < term {
+        response.vote = Vote::new(0, response.vote.leader_id.voted_for);
+    }
+    response
 }
 
 impl OtherServer {
@@ -291,13 +310,35 @@ impl OtherServer {
         &self,
         method: u8,
         request: VoteRequest<TypeConfig>,
-        option: &RPCOption,
+        timeout: Duration,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         let request = WireVoteRequest::from(request);
         let eligible = self.shared.gate.check_own_candidacy(request.last_log_id);
         eligible.map_err(unreachable)?;
-        let answer: WireVoteResponse = self.call(method, &request, vote_timeout(option)).await?;
+        let answer: WireVoteResponse = self.call(method, &request, timeout).await?;
         Ok(answer.into())
+    }
+
+    /// Drops a success that a conflict on another connection has overtaken. openraft would count entries that the server
+    /// has lost since.
+    fn unless_outdated(
+        &self,
+        answer: StreamAppendResult<TypeConfig>,
+        sent: InstantOf<TypeConfig>,
+    ) -> RpcResult<StreamAppendResult<TypeConfig>> {
+        let contacts = &self.shared.contacts;
+        match answer {
+            Ok(_) if contacts.is_outdated(self.target, sent) => {
+                return Err(broken(io::Error::other(
+                    "the server has lost entries since this response",
+                )));
+            }
+            Err(StreamAppendError::Conflict(_)) => {
+                contacts.conflicted(self.target, InstantOf::<TypeConfig>::now());
+            }
+            Ok(_) | Err(StreamAppendError::HigherVote(_)) => {}
+        }
+        Ok(answer)
     }
 
     async fn open_append(self) -> RpcResult<AppendConnection> {
@@ -534,6 +575,7 @@ impl<'s> AppendResponses<'s> {
                 .map(StreamAppendResult::from),
             Err(error) => Err(broken(error)),
         };
+        let answer = answer.and_then(|answer| self.peer.server.unless_outdated(answer, sent.at));
         if let Ok(answer) = &answer {
             self.peer.notice_rollback(answer);
         }
@@ -601,11 +643,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        self.server
-            .request_vote(method::VOTE, request, &option)
-            .await
+        // The response waits for a sync, which may take longer than openraft allows.
+        let asked = self
+            .server
+            .request_vote(method::VOTE, request, ELECTION_TIME_MAX);
+        outlast_timeout(asked).await
     }
 
     async fn pre_vote(
@@ -613,9 +657,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        self.server
-            .request_vote(method::PRE_VOTE, request, &option)
-            .await
+        let (term, timeout) = (request.vote.leader_id.term, pre_vote_timeout(&option));
+        let asked = self.server.request_vote(method::PRE_VOTE, request, timeout);
+        Ok(without_old_vote(asked.await?, term))
     }
 
     async fn full_snapshot(

@@ -3,8 +3,11 @@
 //! openraft's own crate for tokio switches on tokio's multi-threaded scheduler. No server uses it, but it brings the C library's
 //! mathematics into the memory of each.
 
-use std::future::Future;
+use std::cell::Cell;
+use std::future::{Future, poll_fn};
 use std::ops::{Add, AddAssign, Sub, SubAssign};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, TryRecvError, mpsc as raft_mpsc, watch as raft_watch};
@@ -22,8 +25,8 @@ impl AsyncRuntime for TokioRuntime {
     type JoinHandle<T: Send + 'static> = JoinHandle<T>;
     type Sleep = time::Sleep;
     type Instant = Instant;
-    type TimeoutError = time::error::Elapsed;
-    type Timeout<R, F: Future<Output = R> + Send> = time::Timeout<F>;
+    type TimeoutError = Elapsed;
+    type Timeout<R, F: Future<Output = R> + Send> = Timeout<F>;
     type ThreadLocalRng = rand::rngs::ThreadRng;
     type Mpsc = Channels;
     type Watch = Channels;
@@ -46,15 +49,12 @@ impl AsyncRuntime for TokioRuntime {
         time::sleep_until(deadline.0)
     }
 
-    fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> time::Timeout<F> {
-        time::timeout(duration, future)
+    fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timeout<F> {
+        Timeout(Box::pin(future), Box::pin(time::sleep(duration)))
     }
 
-    fn timeout_at<R, F: Future<Output = R> + Send>(
-        deadline: Instant,
-        future: F,
-    ) -> time::Timeout<F> {
-        time::timeout_at(deadline.0, future)
+    fn timeout_at<R, F: Future<Output = R> + Send>(deadline: Instant, future: F) -> Timeout<F> {
+        Timeout(Box::pin(future), Box::pin(time::sleep_until(deadline.0)))
     }
 
     fn is_panic(error: &JoinError) -> bool {
@@ -73,6 +73,43 @@ impl AsyncRuntime for TokioRuntime {
 
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         self.0.block_on(future)
+    }
+}
+
+thread_local! {
+    /// Whether the future that was polled last waits in [`outlast_timeout`].
+    static OUTLASTS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a future that has its own time limit, although the timeout that openraft has put around it expires.
+pub(crate) async fn outlast_timeout<F: Future>(future: F) -> F::Output {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        let polled = future.as_mut().poll(context);
+        OUTLASTS.set(polled.is_pending());
+        polled
+    })
+    .await
+}
+
+/// A future with a deadline, which does not apply during [`outlast_timeout`].
+pub struct Timeout<F>(Pin<Box<F>>, Pin<Box<time::Sleep>>);
+
+/// The deadline of a [`Timeout`] has passed.
+#[derive(Debug, thiserror::Error)]
+#[error("deadline has elapsed")]
+pub struct Elapsed;
+
+impl<F: Future> Future for Timeout<F> {
+    type Output = Result<F::Output, Elapsed>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        OUTLASTS.set(false);
+        match self.0.as_mut().poll(context) {
+            Poll::Ready(output) => Poll::Ready(Ok(output)),
+            Poll::Pending if OUTLASTS.get() => Poll::Pending,
+            Poll::Pending => self.1.as_mut().poll(context).map(|()| Err(Elapsed)),
+        }
     }
 }
 
@@ -256,5 +293,18 @@ mod tests {
     #[test]
     fn does_what_openraft_expects() {
         openraft_rt::testing::Suite::<TokioRuntime>::test_all();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timeout_expires_unless_its_future_outlasts_it() {
+        let (limit, slow) = (Duration::from_secs(1), || {
+            time::sleep(Duration::from_secs(2))
+        });
+        assert!(
+            TokioRuntime::timeout(limit, outlast_timeout(slow()))
+                .await
+                .is_ok()
+        );
+        assert!(TokioRuntime::timeout(limit, slow()).await.is_err());
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -59,6 +60,8 @@ pub struct Service {
     votes_from: Option<tokio::time::Instant>,
     disk_space: watch::Receiver<DiskSpace>,
     snapshots: Arc<SnapshotStore>,
+    /// Held while a snapshot is installed.
+    installing: tokio::sync::Mutex<()>,
 }
 
 /// The admitted sender of a message.
@@ -120,6 +123,7 @@ impl Service {
             votes_from: vote_delay.map(|vote_delay| tokio::time::Instant::now() + vote_delay),
             disk_space,
             snapshots,
+            installing: tokio::sync::Mutex::default(),
         }
     }
 
@@ -156,8 +160,10 @@ impl Service {
             return Err(Rejection::Refused(DISK_FULL.to_owned()));
         }
         self.check_route(route, adopts)?;
+        let replaced = self.greeter.verify(route.from, hello.as_ref()).await?;
+        self.greeter.wait_for_roll_call().await;
         Ok(Sender {
-            replaced: self.greeter.verify(route.from, hello.as_ref()).await?,
+            replaced,
             incarnation: hello.map(|hello| hello.incarnation),
         })
     }
@@ -198,7 +204,7 @@ impl Service {
         let Some(leader) = self.handshake(&mut read, &mut write, version).await? else {
             return Ok(());
         };
-        let (network, metrics) = (self.network.clone(), self.raft.server_metrics());
+        let (network, metrics) = (self.network.clone(), self.raft.metrics());
         let (queue, requests) = mpsc::channel(APPEND_QUEUE);
         let mut disk_space = self.disk_space.clone();
         let reader = AbortOnDropHandle::new(tokio::spawn(async move {
@@ -208,14 +214,29 @@ impl Service {
                 .map_err(transport::Error::Lost)?
             {
                 let request = decode_append(frame).map_err(decode_error)?;
-                let own_term = metrics.borrow_watched().vote.leader_id.term;
+                let (own_term, applied) = {
+                    let metrics = metrics.borrow_watched();
+                    (
+                        metrics.vote.leader_id.term,
+                        metrics.last_applied.map(|id| id.index),
+                    )
+                };
                 // openraft would replace committed entries with those of another history.
                 if leader.replaced.is_cancelled()
-                    || (network.gate)
-                        .check_append(leader.incarnation, &request, own_term)
-                        .is_err()
+                    || !(network.gate).admits_append(leader.incarnation, &request, own_term)
                 {
                     break;
+                }
+                // A leader knows what is committed only once an entry of its own term is.
+                let term = request.vote.leader_id.term;
+                if let Some(commit) = request.leader_commit
+                    && commit.leader_id.term == term
+                    && term >= own_term
+                {
+                    let now = tokio::time::Instant::now();
+                    network
+                        .freshness()
+                        .record_commit(commit.index, now, applied);
                 }
                 if !request.entries.is_empty() && !may_append(&mut disk_space).await {
                     break;
@@ -345,13 +366,33 @@ impl Service {
             tracing::error!(target: "raft", "refused a snapshot that contradicts this server's log");
             return Admission::Refused("the snapshot contradicts this server's log".to_owned());
         }
+        // openraft may apply entries out of order while a second snapshot waits for the first.
+        let installing = self.installing.lock().await;
+        // It also mishandles a snapshot of entries that the log has: it confirms it before they are synced, or forgets
+        // that later ones are. An append after the snapshot's last entry tells whether the log has that.
+        let probe = AppendEntriesRequest {
+            vote,
+            prev_log_id: meta.last_log_id,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        match self.raft.append_entries(probe).await {
+            Ok(AppendEntriesResponse::Conflict) => {}
+            Ok(AppendEntriesResponse::HigherVote(higher)) => {
+                return Admission::Admitted(higher.into());
+            }
+            Ok(_) => return Admission::Admitted(head.vote),
+            Err(error) => return Admission::Refused(error.to_string()),
+        }
         let snapshot = Snapshot {
             meta: head.meta,
             content: Content::Received(Box::new(received)),
         };
         let snapshot =
             openraft::type_config::alias::SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot };
-        match self.raft.install_full_snapshot(vote, snapshot).await {
+        let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+        drop(installing);
+        match installed {
             Ok(response) => {
                 self.record_leader_contact();
                 Admission::Admitted(response.vote.into())
@@ -409,6 +450,12 @@ impl Service {
         if method == method::VOTE && gate.epochs.lock().leader_of(term).is_some() {
             return Err(Rejection::Refused(format!("term {term} has a leader")));
         }
+        // openraft would respond to this before it responds to the vote, and the candidate would start again.
+        if method == method::PRE_VOTE && gate.log.is_waiting_for_disk() {
+            return Err(Rejection::Refused(
+                "this server is saving a vote".to_owned(),
+            ));
+        }
         let eligible = gate.check_candidate(request.last_log_id);
         eligible.map_err(|why| Rejection::Refused(why.to_string()))
     }
@@ -419,11 +466,16 @@ impl Service {
         let stopped = |error: &dyn std::fmt::Display| Rejection::Refused(error.to_string());
         match method {
             method::VOTE | method::PRE_VOTE => {
-                let request = decode::<WireVoteRequest>(&body)?;
+                let mut request = decode::<WireVoteRequest>(&body)?;
                 if let Some(from) = self.votes_from {
                     tokio::time::sleep_until(from).await;
                 }
                 self.check_vote(method, &request)?;
+                // Entries that can never be committed are no reason to refuse a candidate that has the committed ones.
+                let gate = &self.network.gate;
+                if gate.contradicted_commit().is_some() {
+                    request.last_log_id = request.last_log_id.max(gate.log.last().map(Into::into));
+                }
                 let request = request.into();
                 let response = if method == method::VOTE {
                     self.raft.vote(request).await

@@ -1,5 +1,6 @@
 //! The state of Raft on this server, and a watch on its changes.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -8,9 +9,13 @@ use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, Raft, RaftMetrics, ServerState};
 
+use super::progress::Stall;
 use super::state_machine::StateMachine;
 use super::types::LogId;
 use super::{PeerNode, RaftId, TypeConfig};
+
+/// Longest silence of a voter that counts as responding: several heartbeats.
+const SUCCESSOR_SILENCE_MAX: Duration = Duration::from_millis(500);
 
 /// The Raft role of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +94,8 @@ pub struct Status {
     pub contacts: BTreeMap<RaftId, Duration>,
     /// The servers that are known to accept no entries, because their disk is full.
     pub lacking_space: BTreeSet<RaftId>,
+    /// Where writes are stuck on this server, if they are.
+    pub stall: Option<Stall>,
     /// Why Raft has stopped, if it has.
     pub failed: Option<String>,
 }
@@ -150,6 +157,7 @@ impl Status {
                 .filter_map(|(id, acked)| Some((*id, (*acked)?.elapsed())))
                 .collect(),
             lacking_space: BTreeSet::new(),
+            stall: None,
             failed: metrics
                 .running_state
                 .as_ref()
@@ -183,6 +191,7 @@ impl Status {
             matched_terms: BTreeMap::new(),
             contacts: BTreeMap::new(),
             lacking_space: BTreeSet::new(),
+            stall: None,
             failed: None,
         }
     }
@@ -197,14 +206,35 @@ impl Status {
         self.membership_committed && !self.joint && self.peers.len() == self.voters.len()
     }
 
-    /// The other voter with the longest log, `None` if none has answered.
-    pub fn successor(&self) -> Option<RaftId> {
+    /// On the leader: the other voters that have answered, the one with the longest log first. Ties go to the higher id.
+    pub fn successors(&self) -> Vec<RaftId> {
         let others = self.voters.iter().copied().filter(|id| *id != self.id);
-        // Ties go to the higher id.
+        let mut others: Vec<_> = others
+            .filter(|id| self.is_leader() && self.matched.contains_key(id))
+            .collect();
+        others.sort_unstable_by_key(|id| Reverse((self.matched[id], *id)));
         others
-            .filter_map(|id| Some((*self.matched.get(&id)?, id)))
-            .max()
-            .map(|(_, id)| id)
+    }
+
+    /// On the leader: whether `id` has the log up to `index`, and space for more.
+    pub(super) fn has_entries_and_space(&self, id: RaftId, index: u64) -> bool {
+        self.matched.get(&id) >= Some(&index) && !self.lacking_space.contains(&id)
+    }
+
+    /// On the leader: whether a majority of the voters could continue without it.
+    pub(super) fn has_quorum_of_successors(&self) -> bool {
+        let can_continue = |id: &RaftId| {
+            let silence = self.contacts.get(id);
+            silence.is_some_and(|silence| *silence <= SUCCESSOR_SILENCE_MAX)
+                && self.has_entries_and_space(*id, self.commit_index)
+        };
+        self.successors().into_iter().filter(can_continue).count() > self.voters.len() / 2
+    }
+
+    /// The node name of a server in the configuration, or else its Raft id.
+    pub fn name_of(&self, id: RaftId) -> String {
+        let peer = self.peers.get(&id);
+        peer.map_or_else(|| id.to_string(), |peer| peer.name.clone())
     }
 
     /// Voters other than this server, Consul's `num_peers`.
@@ -260,6 +290,44 @@ impl StatusWatch {
             if self.all.changed().await.is_err() {
                 return false;
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn leader_of_three() -> Status {
+        let mut status = Status::of_leader(1, 1, 9);
+        status.voters = [1, 2, 3].into();
+        status.matched = [(2, 9), (3, 9)].into();
+        status.contacts = [(2, Duration::ZERO), (3, Duration::ZERO)].into();
+        status
+    }
+
+    #[test]
+    fn successors_are_the_voters_that_have_answered_the_most_up_to_date_first() {
+        let mut status = leader_of_three();
+        status.voters.insert(4);
+        status.matched = [(2, 9), (3, 8), (5, 9)].into();
+        assert_eq!(status.successors(), [2, 3]);
+        status.role = Role::Follower;
+        assert_eq!(status.successors(), [0; 0]);
+    }
+
+    #[test]
+    fn others_cannot_continue_if_one_that_they_need_is_silent_behind_or_full() {
+        assert!(leader_of_three().has_quorum_of_successors());
+        let changes: [fn(&mut Status); 3] = [
+            |status| status.contacts.extend([(3, Duration::from_secs(1))]),
+            |status| status.matched.extend([(3, 8)]),
+            |status| status.lacking_space.extend([3]),
+        ];
+        for change in changes {
+            let mut status = leader_of_three();
+            change(&mut status);
+            assert!(!status.has_quorum_of_successors(), "{status:?}");
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 pub use crate::rpc::{ClusterHealth, ServerHealth};
 
 use agent_gossip::{Member, Status};
-use agent_raft::{self, RaftId};
+use agent_raft::{self, RaftId, Stage};
 use agent_state::Autopilot;
 
 /// Time of the last health change of each server. A new leader starts with an empty one.
@@ -87,7 +87,8 @@ fn observe(
     }
 }
 
-/// A healthy server is alive, in contact with the leader, in the current term, and not far behind.
+/// A healthy server is alive, in contact with the leader, in the current term, not far behind, and not what writes
+/// are stuck on.
 fn is_healthy(server: &ServerHealth, status: &agent_raft::Status, config: &Autopilot) -> bool {
     let trailing = status.last_index.saturating_sub(server.last_index);
     server.member_status == Status::Alive.to_string()
@@ -96,6 +97,11 @@ fn is_healthy(server: &ServerHealth, status: &agent_raft::Status, config: &Autop
             .is_some_and(|age| age <= config.last_contact_threshold)
         && server.last_term == status.last_term
         && trailing <= config.max_trailing_logs
+        // The others need not trail by much to keep a quorum from forming.
+        && status.stall.is_none_or(|stall| match stall.stage {
+            Stage::Commit => server.last_index > status.commit_index,
+            Stage::Sync | Stage::Apply => !server.leader,
+        })
 }
 
 #[cfg(test)]
@@ -172,6 +178,22 @@ mod tests {
             let healthy: Vec<bool> = found.servers.iter().map(|server| server.healthy).collect();
             assert_eq!(healthy, [true, true, false], "change {at}");
             assert_eq!(found.failure_tolerance, 0, "change {at}");
+        }
+    }
+
+    #[test]
+    fn servers_on_which_writes_are_stuck_are_unhealthy() {
+        let (mut status, members) = three_servers();
+        (status.last_index, status.matched) = (101, BTreeMap::from([(2, 100), (3, 100)]));
+        for (stage, expected) in [
+            (Stage::Commit, [true, false, false]),
+            (Stage::Sync, [false, true, true]),
+        ] {
+            let time = Duration::from_secs(4);
+            status.stall = Some(agent_raft::Stall { stage, time });
+            let found = Stability::default().update(&status, &members, &Autopilot::default(), 5);
+            let healthy: Vec<bool> = found.servers.iter().map(|server| server.healthy).collect();
+            assert_eq!(healthy, expected, "{stage}");
         }
     }
 

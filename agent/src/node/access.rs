@@ -50,6 +50,9 @@ pub(super) enum Caller {
     Token(Arc<str>),
 }
 
+/// Time limit for a server to have a token resolved by another one.
+const RESOLVE_TIME_MAX: Duration = Duration::from_secs(1);
+
 impl From<Denied> for Error {
     fn from(Denied(why): Denied) -> Self {
         Error::Denied(why)
@@ -304,9 +307,37 @@ impl Node {
         match &self.inner.server {
             Some(server) => {
                 self.fetch_primary_token().await;
+                if server.consensus.state_age().is_none() {
+                    return Box::pin(self.resolve_while_behind(server, secret))
+                        .await
+                        .map(Some);
+                }
                 server.holder(&server.shared.load(), &self.caller)
             }
             None => self.resolve_on_servers(secret).await.map(Some),
+        }
+    }
+
+    /// Resolves a token on a server that has not caught up with a leader, and so cannot tell that it does not exist.
+    async fn resolve_while_behind(
+        &self,
+        server: &Server,
+        secret: &str,
+    ) -> Result<SharedResolvedToken, Error> {
+        if let Ok(Some(holder)) = server.holder(&server.shared.load(), &self.caller) {
+            return Ok(holder);
+        }
+        let request = Request::TokenRules(Secret(secret.to_owned()));
+        let agent = self.with_caller(Caller::Agent);
+        match agent.ask_servers_once(&request, RESOLVE_TIME_MAX).await {
+            Ok(Answer::TokenRules(granted)) => {
+                let resolver = new_resolver(&self.inner.config.acl, &self.inner.config.datacenter);
+                Ok(Arc::new(resolver.compile(&granted)?))
+            }
+            Err(denied @ Error::Denied(_)) => Err(denied),
+            _ => Err(Error::Denied(
+                "cannot resolve the token: this server has not caught up with a leader; use the agent recovery token".to_owned(),
+            )),
         }
     }
 
@@ -446,8 +477,16 @@ impl Server {
             return authorizer.primary_holder(store.acl(), secret).map(Some);
         }
         let now_ms = authorizer.env.clock.unix_ms();
-        let holder = authorizer.resolver.resolve(store.acl(), secret, now_ms)?;
-        Ok(Some(holder))
+        let holder = authorizer.resolver.resolve(store.acl(), secret, now_ms);
+        Ok(Some(holder.map_err(|denied| self.unless_behind(denied))?))
+    }
+
+    /// A token is reported as unknown only by a server that has caught up with a leader (safety rule 15).
+    fn unless_behind(&self, denied: Denied) -> Error {
+        match self.consensus.state_age() {
+            Some(_) => denied.into(),
+            None => Error::NoLeader,
+        }
     }
 
     /// Answers [`Request::TokenRules`].
@@ -456,6 +495,13 @@ impl Server {
             let why = "ACLs are disabled on this server, but enabled on the agent that asked it to resolve a token";
             return Err(Error::Refused(why.to_owned()));
         };
+        // The caller keeps the rules, and those of a new server may be incomplete. A voter has been up to date before.
+        if self.consensus.state_age().is_none() {
+            let status = self.consensus.status();
+            if !status.voters.contains(&status.id) {
+                return Err(Error::NoLeader);
+            }
+        }
         let store = self.shared.load();
         if authorizer.resolves_in_primary(store.acl()) {
             let granted = authorizer.primary_rules(store.acl(), secret);
@@ -464,7 +510,8 @@ impl Server {
         let now_ms = authorizer.env.clock.unix_ms();
         let granted = authorizer
             .resolver
-            .token_rules(store.acl(), secret, now_ms)?;
+            .token_rules(store.acl(), secret, now_ms)
+            .map_err(|denied| self.unless_behind(denied))?;
         Ok(Answer::TokenRules(granted))
     }
 

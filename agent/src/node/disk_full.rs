@@ -19,23 +19,6 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of one leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Candidates for a leadership transfer: the other voters, the most up-to-date first, then by higher id. Empty when this
-/// server is not the leader.
-fn successors(status: &Status) -> Vec<RaftId> {
-    if !status.is_leader() {
-        return Vec::new();
-    }
-    let known = |id: &RaftId| Some((*status.matched.get(id)?, *id));
-    let mut others: Vec<_> = status
-        .voters
-        .iter()
-        .filter(|id| **id != status.id)
-        .filter_map(known)
-        .collect();
-    others.sort_unstable_by(|a, b| b.cmp(a));
-    others.into_iter().map(|(_, id)| id).collect()
-}
-
 impl Node {
     /// Watches the free space for the log. Ends when the log is closed.
     pub(super) async fn watch_disk(self) {
@@ -83,9 +66,13 @@ impl Node {
             let status = server.consensus.status();
             // Without a suitable voter, it tries again later.
             if let Some(id) = self.first_with_room(server, &status).await {
-                let name = status.peers.get(&id).map_or("?", |node| &node.name);
+                let name = status.name_of(id);
                 tracing::info!(target: "consul", "transferring leadership, the log cannot grow: to={name}");
-                if let Err(error) = server.consensus.transfer_leader(id, TRANSFER_TIMEOUT).await {
+                if let Err(error) = server
+                    .consensus
+                    .transfer_leader(&[id], TRANSFER_TIMEOUT)
+                    .await
+                {
                     tracing::warn!(target: "consul", "failed to transfer leadership: {error}");
                 }
             }
@@ -96,7 +83,7 @@ impl Node {
     /// The first candidate that has room. It is asked before the transfer starts, because a leader in transfer rejects writes
     /// and gives up its lease.
     async fn first_with_room(&self, server: &Server, status: &Status) -> Option<RaftId> {
-        for id in successors(status) {
+        for id in status.successors() {
             let Some(address) = server.consensus.address(id, status) else {
                 continue;
             };
@@ -121,28 +108,4 @@ pub(super) fn info(server: &Server) -> BTreeMap<String, String> {
         ("disk_full".to_owned(), is_full.to_string()),
         ("disk_full_reason".to_owned(), lacking.to_owned()),
     ])
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-    use agent_raft::Role;
-
-    fn status(role: Role, matched: &[(RaftId, u64)]) -> Status {
-        let mut status = Status::of_leader(1, 1, 9);
-        status.role = role;
-        status.voters = BTreeSet::from([1, 2, 3, 4]);
-        status.matched = matched.iter().copied().collect();
-        status
-    }
-
-    #[test]
-    fn leadership_goes_to_the_most_up_to_date_voter_and_never_to_an_unreachable_one() {
-        let leader = status(Role::Leader, &[(2, 8), (3, 9), (5, 9)]);
-        assert_eq!(successors(&leader), [3, 2]);
-        let follower = status(Role::Follower, &[(2, 8)]);
-        assert_eq!(successors(&follower), [0; 0]);
-    }
 }

@@ -1,5 +1,5 @@
 //! Watches over the leadership: says what a server without a leader waits for, and hands the leadership over when
-//! nobody can connect to the leader.
+//! nobody can connect to the leader, or its disk stalls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 use super::formation::peer_of;
 use super::{Node, Server};
 use agent_gossip::Member;
-use agent_raft::{Ineligible, RaftId, Status};
+use agent_raft::codec::WireLogId;
+use agent_raft::{Ineligible, RaftId, Stage, Status};
 
 /// Time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,9 +24,6 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Timeout of a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Longest silence of a server that is asked to take over. A transfer that nobody completes stops all writes.
-const SUCCESSOR_SILENCE_MAX: Duration = Duration::from_millis(500);
 
 /// What keeps a server from having a leader, and what to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +44,8 @@ pub enum ObstacleKind {
     /// Voters are not alive, and a majority of the others may not be enough: this server lacks committed entries, or a
     /// change of the configuration needs a majority of the old and of the new voters.
     Stuck,
+    /// All voters are alive, and this server lacks entries up to this one. If every server does, none can be elected.
+    Behind(WireLogId),
     /// A majority of the voters can elect a leader.
     Other,
 }
@@ -84,7 +84,8 @@ fn obstacle(
         Some(Ineligible::Superseded(_)) => ObstacleKind::Local,
         Some(Ineligible::Behind(_)) if missing.is_some() => ObstacleKind::Stuck,
         None if status.joint => ObstacleKind::Stuck,
-        Some(Ineligible::Behind(_)) | None => ObstacleKind::Other,
+        Some(Ineligible::Behind(committed)) => ObstacleKind::Behind(committed),
+        None => ObstacleKind::Other,
     };
     let (cause, remedy) = match ineligible {
         Some(Ineligible::Superseded(by)) => (
@@ -110,18 +111,9 @@ fn obstacle(
     (!what.is_empty()).then_some(Obstacle { what, remedy, kind })
 }
 
-/// The voter to which a leader hands over because most others cannot connect to it.
-fn successor_of_unreachable(status: &Status, blocked: &BTreeSet<RaftId>) -> Option<RaftId> {
-    let blocked = blocked.intersection(&status.voters).count();
-    // Its own vote cannot be asked for, so they must be a quorum without it.
-    if !status.is_leader() || blocked <= status.voters.len() / 2 {
-        return None;
-    }
-    let is_in_contact = |id: &RaftId| {
-        let silence = status.contacts.get(id);
-        silence.is_some_and(|silence| *silence <= SUCCESSOR_SILENCE_MAX)
-    };
-    status.successor().filter(is_in_contact)
+/// Whether most voters cannot connect to this server. Its own vote cannot be asked for, so they must be a quorum without it.
+fn is_unreachable(status: &Status, blocked: &BTreeSet<RaftId>) -> bool {
+    blocked.intersection(&status.voters).count() > status.voters.len() / 2
 }
 
 impl Node {
@@ -158,7 +150,7 @@ impl Node {
                 }
                 Some(_) => {}
             }
-            self.hand_over_if_unreachable(server).await;
+            self.hand_over_if_unfit(server).await;
         }
     }
 
@@ -176,25 +168,31 @@ impl Node {
         }
     }
 
-    async fn hand_over_if_unreachable(&self, server: &Server) {
-        let (status, blocked) = (
-            server.consensus.status(),
-            server.consensus.blocked_servers(),
-        );
-        let Some(successor) = successor_of_unreachable(&status, &blocked) else {
+    async fn hand_over_if_unfit(&self, server: &Server) {
+        let status = server.consensus.status();
+        let successors = status.successors();
+        let why = if status.stall.is_some_and(|stall| stall.stage == Stage::Sync) {
+            Stage::Sync.to_string()
+        } else if is_unreachable(&status, &server.consensus.blocked_servers()) {
+            let address = self.config().rpc_advertise();
+            format!("the other servers cannot connect to {address}: check the firewall")
+        } else {
             return;
         };
-        let name = status.peers.get(&successor).map_or("?", |peer| &peer.name);
-        tracing::warn!(
-            target: "consul",
-            "transferring leadership, the other servers cannot connect to {}: check the firewall: to={name}",
-            self.config().rpc_advertise()
-        );
+        if successors.is_empty() {
+            return;
+        }
         let transfer = server
             .consensus
-            .transfer_leader(successor, TRANSFER_TIMEOUT);
-        if let Err(error) = transfer.await {
-            tracing::warn!(target: "consul", "failed to transfer leadership: {error}");
+            .transfer_leader(&successors, TRANSFER_TIMEOUT);
+        match transfer.await {
+            Ok(to) => {
+                tracing::warn!(target: "consul", "transferred leadership, {why}: to={}", status.name_of(to));
+            }
+            // While all disks stall, that is so at every check.
+            Err(error) => {
+                tracing::debug!(target: "consul", "failed to transfer leadership, {why}: {error}")
+            }
         }
     }
 }
@@ -205,7 +203,10 @@ mod tests {
 
     #[test]
     fn a_server_behind_a_firewall_is_not_told_to_recover() {
-        let (status, behind) = (Status::of_leader(1, 1, 10), Some(Ineligible::Behind(11)));
+        let (status, behind) = (
+            Status::of_leader(1, 1, 10),
+            Some(Ineligible::Behind(WireLogId { term: 1, index: 11 })),
+        );
         let remedy = |blocked: &[RaftId]| {
             let found = obstacle(&status, &[], behind, &blocked.iter().copied().collect());
             found.unwrap().remedy
@@ -218,12 +219,8 @@ mod tests {
     fn leader_hands_over_only_if_a_quorum_cannot_connect_to_it() {
         let mut status = Status::of_leader(1, 1, 10);
         status.voters = [1, 2, 3].into();
-        status.matched = [(2, 10), (3, 9)].into();
-        status.contacts = [(2, Duration::ZERO), (3, Duration::ZERO)].into();
-        assert_eq!(successor_of_unreachable(&status, &[2].into()), None);
-        assert_eq!(successor_of_unreachable(&status, &[2, 4].into()), None);
-        assert_eq!(successor_of_unreachable(&status, &[2, 3].into()), Some(2));
-        status.contacts.insert(2, Duration::from_secs(5));
-        assert_eq!(successor_of_unreachable(&status, &[2, 3].into()), None);
+        assert!(!is_unreachable(&status, &[2].into()));
+        assert!(!is_unreachable(&status, &[2, 4].into()));
+        assert!(is_unreachable(&status, &[2, 3].into()));
     }
 }

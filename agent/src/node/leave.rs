@@ -85,20 +85,14 @@ impl Node {
     async fn transfer_leadership(&self, server: &Server) {
         let deadline = Instant::now() + LEAVE_TIMEOUT;
         while Instant::now() < deadline {
-            let status = server.consensus.status();
-            let Some(successor) = status.successor().filter(|_| status.is_leader()) else {
+            let successors = server.consensus.status().successors();
+            if successors.is_empty() {
                 return;
-            };
-            let name = status
-                .peers
-                .get(&successor)
-                .map_or("?", |node| node.name.as_str());
-            tracing::info!(target: "consul", "transferring leadership: to={name}");
-            if let Err(error) = server
+            }
+            let transfer = server
                 .consensus
-                .transfer_leader(successor, TRANSFER_TIMEOUT)
-                .await
-            {
+                .transfer_leader(&successors, TRANSFER_TIMEOUT);
+            if let Err(error) = transfer.await {
                 tracing::warn!(target: "consul", "failed to transfer leadership: {error}");
             }
         }

@@ -2,6 +2,7 @@
 
 use super::{Node, Phase, Server};
 use crate::leader::peers::server_addr;
+use agent_raft::Stage;
 use agent_types::readiness::{LEAVING, NO_LEADER, NOT_A_VOTER, NOT_APPLIED};
 
 /// Most committed entries that a ready server has not applied yet: more than a busy server ever queues, and applied
@@ -40,6 +41,10 @@ fn server_not_ready(server: &Server) -> Option<String> {
         return Some(format!("{shortage}: {why}"));
     }
     let status = server.consensus.status();
+    // First, because it is the cause of what follows.
+    if let Some(stall) = status.stall.filter(|stall| stall.stage == Stage::Sync) {
+        return Some(stall.stage.to_string());
+    }
     if !status.steady_voters.contains(&status.id) {
         return Some(NOT_A_VOTER.to_owned());
     }
@@ -56,6 +61,12 @@ fn server_not_ready(server: &Server) -> Option<String> {
             "the leader"
         };
         return Some(format!("no contact with {lost}"));
+    }
+    if let Some(stall) = status.stall {
+        return Some(stall.stage.to_string());
+    }
+    if server.consensus.state_age().is_none() {
+        return Some(format!("the leader's entries are {NOT_APPLIED}"));
     }
     let committed = status.cluster_commit_index.max(status.commit_index);
     behind(

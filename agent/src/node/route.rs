@@ -362,20 +362,27 @@ impl Node {
     /// Asks the servers that are alive, in random order, until one answers.
     async fn ask_any(&self, request: &Request, deadline: Instant) -> Response {
         let mut servers = self.alive_servers();
-        let mut refused = None;
+        let mut fallback = None;
         while !servers.is_empty() {
             let pick = self.inner.env.random.below(servers.len() as u64) as usize;
             let answered = self.ask(servers.swap_remove(pick), request, deadline).await;
             match answered.0 {
                 Err(Error::NoLeader) => {}
-                Err(error @ Error::RateExceeded) => refused = Some(error),
+                // A server that has just joined knows no configuration yet.
+                Ok(Answer::Peers { ref voters, .. }) if voters.is_empty() => {
+                    fallback = Some(answered)
+                }
+                Ok(Answer::RaftConfiguration(ref peers, _)) if peers.is_empty() => {
+                    fallback = Some(answered)
+                }
+                Err(Error::RateExceeded) => fallback = Some(answered),
                 _ => return answered,
             }
             // That may have taken long, and servers may have moved meanwhile.
             let alive = self.alive_servers();
             servers.retain(|server| alive.contains(server));
         }
-        Response(Err(refused.unwrap_or_else(|| self.no_server_error())))
+        fallback.unwrap_or_else(|| Response(Err(self.no_server_error())))
     }
 
     /// The error when no server can be asked.

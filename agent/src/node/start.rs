@@ -279,6 +279,12 @@ impl Node {
         self.offer_summary(server);
         self.spawn(self.clone().publish_cluster());
         self.spawn(self.clone().watch_leadership());
+        let (mut join, consensus) = (join_attempted.clone(), server.consensus.clone());
+        self.spawn(async move {
+            if join.wait_for(|attempted| *attempted).await.is_ok() {
+                consensus.record_end_of_join();
+            }
+        });
         let formation = Formation {
             env: env.clone(),
             config: config.clone(),

@@ -93,6 +93,10 @@ impl Net for Outgoing {
         .boxed()
     }
 
+    fn is_listening(&self, addr: SocketAddr) -> BoxFuture<'_, bool> {
+        self.connect_tcp(addr).map(|tcp| tcp.is_ok()).boxed()
+    }
+
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Arc<dyn Datagrams>>> {
         self.net.bind_udp(addr)
     }

@@ -1,6 +1,8 @@
 //! Problems of a cluster without a leader.
 
-use tests::{Cluster, SERVERS, SmallDisk, eventually};
+use std::fs;
+
+use tests::{Cluster, SERVERS, Signal, SmallDisk, copy_data, eventually};
 
 use super::{servers, shell, status, wait_for_kinds, wait_for_problem};
 
@@ -71,6 +73,51 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
         cluster["A"].value("late", "consistent").as_deref(),
         Some("1")
     );
+}
+
+/// A backup that copies file by file may have a record of commits that is newer than its log.
+#[test]
+fn servers_that_all_lack_committed_entries_are_recovered() {
+    let mut cluster = servers(&SERVERS);
+    cluster["A"].put("/v1/kv/early", "1");
+    cluster.wait_until_equal(&SERVERS);
+    let backup = |cluster: &Cluster, name: &str| cluster.path(&format!("{name}.backup"));
+    for name in SERVERS {
+        cluster[name].signal(Signal::STOP);
+        copy_data(&cluster[name].data, &backup(&cluster, name));
+        cluster[name].signal(Signal::CONT);
+    }
+    for number in 0..20 {
+        cluster["A"].put("/v1/kv/late", &number.to_string());
+    }
+    let late = cluster["A"].get("/v1/kv/late").index();
+    let epochs = eventually("A records the late write", || {
+        let text = fs::read_to_string(cluster["A"].data.join("raft/epochs.json")).unwrap();
+        let file: serde_json::Value = serde_json::from_str(&text).unwrap();
+        let mut terms = file["epochs"]["terms"].as_object().unwrap().values();
+        let has_it = terms.any(|term| term["committed"][1].as_u64() >= Some(late));
+        has_it.then_some(text.clone()).ok_or(text)
+    });
+    for name in SERVERS {
+        cluster[name].kill();
+        copy_data(&backup(&cluster, name), &cluster[name].data);
+        fs::write(cluster[name].data.join("raft/epochs.json"), &epochs).unwrap();
+    }
+    let first = cluster.address("A");
+    for name in SERVERS {
+        cluster[name].start(&["-server", "-retry-join", &first, "-retry-interval=1s"]);
+    }
+
+    let remedy = wait_for_problem(&cluster, "B", "quorum-lost", "The missing writes are lost");
+    eventually("the recovery is prepared", || {
+        let output = remedy.run(&cluster, 1);
+        (output.code == Some(0)).then_some(()).ok_or(output.stderr)
+    });
+    let survivor = remedy.field(1, "Node");
+    cluster[survivor].kill();
+    cluster[survivor].start(&["-server"]);
+    cluster.wait_for_voters(&SERVERS);
+    assert_eq!(cluster["C"].value("early", "").as_deref(), Some("1"));
 }
 
 /// The follower still gets heartbeats.

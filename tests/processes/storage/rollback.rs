@@ -1,8 +1,9 @@
 //! Disks that go back in time, and voters that return after a recovery without them.
 
 use std::fs;
+use std::time::Duration;
 
-use tests::{Cluster, SERVERS, Signal, copy_data, eventually};
+use tests::{Cluster, SERVERS, Signal, copy_data, eventually, holds};
 
 /// Saves the data directory of a running server.
 fn save(cluster: &Cluster, name: &str) {
@@ -74,6 +75,66 @@ fn a_majority_whose_disks_went_back_elects_nobody_who_lacks_a_write() {
     for name in SERVERS {
         wait_for_late_write(&cluster, name);
     }
+}
+
+#[test]
+fn a_majority_whose_disks_went_back_waits_for_a_frozen_server() {
+    let mut cluster = cluster_with_late_write(&["B", "C"]);
+    cluster["A"].signal(Signal::STOP);
+    for name in ["B", "C"] {
+        roll_back(&mut cluster, name);
+    }
+    for name in ["B", "C"] {
+        cluster[name].start(&["-server"]);
+    }
+    holds("nobody is elected", Duration::from_secs(3), || {
+        let elected = ["B", "C"].map(|name| cluster[name].count("leadership acquired"));
+        (elected == [0, 0]).then_some(()).ok_or("somebody is")
+    });
+    cluster["A"].signal(Signal::CONT);
+    for name in SERVERS {
+        wait_for_late_write(&cluster, name);
+    }
+}
+
+#[test]
+fn a_majority_whose_disks_went_back_learns_from_a_server_that_has_moved() {
+    let mut cluster = cluster_with_late_write(&["B", "C"]);
+    cluster["A"].kill();
+    copy_data(&cluster["A"].data, &cluster["D"].data);
+    cluster["D"].start(&["-server", "-node", "A"]);
+    cluster.wait_for_voters(&["B", "C", "D"]);
+    cluster.make_leader("D", &["B", "C", "D"]);
+    for name in ["B", "C"] {
+        roll_back(&mut cluster, name);
+    }
+    for name in ["B", "C"] {
+        cluster[name].start(&["-server"]);
+    }
+    for name in ["B", "C"] {
+        wait_for_late_write(&cluster, name);
+    }
+}
+
+#[test]
+fn a_first_server_that_went_back_to_its_bootstrap_does_not_elect_itself() {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    cluster["A"].put("/v1/kv/early", "1");
+    save(&cluster, "A");
+    let first = cluster.address("A");
+    for name in ["B", "C"] {
+        cluster[name].start(&["-server", "-retry-join", &first]);
+    }
+    cluster.wait_for_voters(&SERVERS);
+    roll_back(&mut cluster, "A");
+    cluster.leader_among(&["B", "C"]);
+    cluster["B"].put("/v1/kv/late", "1");
+
+    cluster["A"].start(&["-server"]);
+    wait_for_late_write(&cluster, "A");
+    assert_eq!(cluster["A"].count("leadership acquired"), 0);
 }
 
 #[test]

@@ -9,8 +9,6 @@ use uuid::Uuid;
 use super::Consensus;
 use crate::RaftId;
 use crate::admission::{Divergence, Ineligible};
-use crate::log::LogReader;
-use crate::network::Shared as Network;
 
 impl Consensus {
     /// The servers with another history that this one is in contact with.
@@ -25,7 +23,14 @@ impl Consensus {
 
     /// Why this server would not ask for votes now, if so.
     pub fn ineligible(&self) -> Option<Ineligible> {
-        ineligible(&self.network, &self.reader)
+        let last = self.reader.last().map(Into::into);
+        self.network.gate.check_own_candidacy(last).err()
+    }
+
+    /// Tells Raft that every remembered member and every address of `retry_join` has been tried. A server that starts
+    /// with data waits for that, unless all voters respond.
+    pub fn record_end_of_join(&self) {
+        self.greeter.record_end_of_join();
     }
 
     /// The last index that any server of this history is known to have committed; 0 for none.
@@ -54,9 +59,4 @@ impl Consensus {
     pub fn watch_history(&self) -> watch::Receiver<()> {
         self.network.gate.epochs.watch()
     }
-}
-
-pub(super) fn ineligible(network: &Network, log: &LogReader) -> Option<Ineligible> {
-    let last = log.last().map(Into::into);
-    network.gate.check_own_candidacy(last).err()
 }

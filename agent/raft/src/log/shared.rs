@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, watch};
 
 use super::Metrics;
+use super::disk_wait::DiskWaits;
 use super::error::{Error, shared};
 use super::index::{EntryLocation, Index};
 use super::record::Record;
@@ -32,6 +33,7 @@ pub(super) struct Shared {
     finished: watch::Sender<bool>,
     space: SpaceReporter,
     spares: Arc<Spares>,
+    disk_waits: DiskWaits,
 }
 
 #[derive(Default)]
@@ -67,6 +69,7 @@ impl Shared {
             finished: watch::Sender::new(false),
             space: SpaceReporter::new(),
             spares: Arc::new(spares),
+            disk_waits: DiskWaits::default(),
         }
     }
 
@@ -108,6 +111,16 @@ impl Shared {
         Ok(())
     }
 
+    /// Whether the queue is short enough for more entries.
+    pub(super) fn has_queue_space(&self) -> bool {
+        let queue = lock(&self.queue);
+        queue.bytes <= QUEUED_BYTES || queue.failed.is_some()
+    }
+
+    pub(super) fn disk_waits(&self) -> &DiskWaits {
+        &self.disk_waits
+    }
+
     /// Waits until the queue is short enough for more entries. Cancel safe.
     pub(super) async fn wait_for_queue_space(&self) {
         loop {
@@ -115,11 +128,8 @@ impl Shared {
             tokio::pin!(notified);
             // Registered before the queue is checked, so that no notification is lost in between.
             notified.as_mut().enable();
-            {
-                let queue = lock(&self.queue);
-                if queue.bytes <= QUEUED_BYTES || queue.failed.is_some() {
-                    return;
-                }
+            if self.has_queue_space() {
+                return;
             }
             notified.await;
         }

@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::epochs::store::EpochStore;
+use crate::log::LogStore;
 use crate::transport::fake_net::{FakeNet, Server};
 use crate::types::{Entry, LogId};
 use agent_env::{MemoryDisk, SeededRandom, SystemClock};
@@ -100,8 +101,10 @@ fn peer(net: Arc<FakeNet>) -> Peer {
     let identity = Identity::open(&env, "/".as_ref(), false).unwrap();
     identity.adopt(Uuid::from_u128(1)).unwrap();
     let epochs = EpochStore::open(env.disk.clone(), "/".as_ref(), false).unwrap();
+    let log = LogStore::open(env.disk.clone(), "/wal".as_ref(), Default::default()).unwrap();
     let shared = Arc::new(Shared {
-        gate: Gate::new(1, Arc::new(epochs)),
+        gate: Gate::new(1, Arc::new(epochs), log.reader()),
+        freshness: Mutex::default(),
         identity: Arc::new(identity),
         addresses: AddressBook::default(),
         versions: Arc::default(),
@@ -179,4 +182,27 @@ async fn replaced_connection_ends_the_stream_of_appends_without_an_error() {
     drop(answers);
     drop(peer.stream_append(stream::empty(), option()).await.unwrap());
     assert_eq!(net.attempts(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn success_does_not_count_after_a_later_conflict() {
+    let server = peer(Arc::new(FakeNet::new(Server::Down, Duration::ZERO))).server;
+    let now = InstantOf::<TypeConfig>::now;
+    let early = now();
+    tokio::time::advance(Duration::from_millis(1)).await;
+    assert!(server.unless_outdated(Ok(id(5)), early).is_ok());
+    let conflict = StreamAppendError::Conflict(LogId::new_term_index(1, 4));
+    assert!(server.unless_outdated(Err(conflict), now()).is_ok());
+    assert!(server.unless_outdated(Ok(id(5)), early).is_err());
+    assert!(server.unless_outdated(Ok(id(5)), now()).is_ok());
+}
+
+#[test]
+fn refusal_of_a_pre_vote_carries_a_vote_only_if_its_term_is_news() {
+    let term_of = |vote| {
+        let refusal = VoteResponse::new(vote, id(9), false);
+        without_old_vote(refusal, 5).vote.leader_id.term
+    };
+    assert_eq!(term_of(Vote::new_committed(4, 2)), 0);
+    assert_eq!(term_of(Vote::new(5, 2)), 5);
 }

@@ -3,7 +3,8 @@
 use clap::Parser;
 
 use crate::cli::api::ApiFlags;
-use crate::cli::{CommandResult, Failure, Io, flags};
+use crate::cli::{CommandResult, Failure, Io, escape, flags};
+use agent_client::RaftConfiguration;
 
 /// Transfers Raft leadership to the server with -id, or else to the most up-to-date follower.
 #[derive(Parser)]
@@ -29,5 +30,12 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         .await
         .map_err(Failure::because("Error transferring leadership"))?;
     writeln!(io.out, "Success")?;
+    // Not on stdout, which scripts compare with Consul's.
+    let configuration = client.get_json("/v1/operator/raft/configuration").await;
+    if let Ok(RaftConfiguration { servers, .. }) = configuration
+        && let Some(leader) = servers.iter().find(|server| server.leader)
+    {
+        writeln!(io.err, "{} is the leader.", escape::line(&leader.node))?;
+    }
     Ok(0)
 }

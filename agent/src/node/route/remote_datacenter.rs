@@ -144,6 +144,15 @@ impl Node {
             .await
     }
 
+    /// As [`Node::ask_servers`], without waiting for a server that can answer.
+    pub(in crate::node) async fn ask_servers_once(
+        &self,
+        request: &Request,
+        limit: Duration,
+    ) -> Result<Answer, Error> {
+        self.ask_any(request, Instant::now() + limit).await.0
+    }
+
     /// Network coordinates of the nodes, from this server's own state.
     pub(in crate::node) fn stale_coordinates(&self) -> Vec<std::sync::Arc<NodeCoordinate>> {
         let Some(server) = &self.inner.server else {

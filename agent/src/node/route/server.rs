@@ -238,13 +238,13 @@ impl Server {
         self.read(caller, query, options, until).await
     }
 
-    /// Time since the last contact with the leader, if it is within the limit of this read.
+    /// The age of this server's state, if it has caught up with a leader and is within the limit of this read.
     fn fresh_contact(&self, options: &ReadOptions) -> Option<Duration> {
         let fresh = |age: &Duration| options.max_stale.is_none_or(|max| *age <= max);
-        self.consensus.last_contact().filter(fresh)
+        self.consensus.state_age().filter(fresh)
     }
 
-    /// Answers a stale read; `None` if the leader must be asked, because the last contact is unknown or too old.
+    /// Answers a stale read; `None` if the leader must be asked, because this server has not caught up, or its state is too old.
     pub(super) async fn read_stale(
         &self,
         caller: &Caller,
@@ -256,7 +256,7 @@ impl Server {
         if let Err(error) = self.wait(caller, query, options, until).await {
             return Some(Err(error));
         }
-        let age = self.consensus.last_contact().unwrap_or_default();
+        let age = self.consensus.state_age().unwrap_or_default();
         Some(self.found(caller, query, age))
     }
 
@@ -376,21 +376,30 @@ impl Server {
         status: &raft::Status,
         deadline: Instant,
     ) -> Result<Answer, Error> {
-        let target = match to {
-            Some(id) => status
-                .voters
-                .iter()
-                .copied()
-                .find(|voter| status.peers.get(voter).is_some_and(|n| n.node_id == id)),
-            None => status.successor(),
+        let is_wanted = |voter: &raft::RaftId| {
+            *voter != status.id && status.peers.get(voter).map(|peer| peer.node_id) == to
         };
-        let target = target
-            .filter(|id| *id != status.id)
-            .ok_or(Error::NoTransferTarget)?;
+        let candidates = match to {
+            Some(_) => status.voters.iter().copied().filter(is_wanted).collect(),
+            None => status.successors(),
+        };
+        if candidates.is_empty() {
+            return Err(Error::NoTransferTarget);
+        }
+        let deadline = deadline.min(Instant::now() + CALL_TIMEOUT);
         let left = deadline.saturating_duration_since(Instant::now());
-        self.consensus
-            .transfer_leader(target, left.min(CALL_TIMEOUT))
-            .await?;
+        let target = self.consensus.transfer_leader(&candidates, left).await?;
+        let elected = self
+            .consensus
+            .wait_until(|now| now.leader.filter(|_| now.term > status.term));
+        let leader = tokio::time::timeout_at(deadline, elected).await.ok();
+        if !leader.is_some_and(|leader| leader == target || (to.is_none() && leader != status.id)) {
+            let leader = leader.map_or_else(|| "no server".to_owned(), |id| status.name_of(id));
+            let target = status.name_of(target);
+            return Err(Error::Refused(format!(
+                "{target} did not take over: {leader} is the leader"
+            )));
+        }
         Ok(Answer::Done)
     }
 }

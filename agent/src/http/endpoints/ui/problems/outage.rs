@@ -29,11 +29,25 @@ fn has_diverged(observed: &ClusterObservations) -> bool {
     alarms.any(|(alarm, _)| alarm.kind == AlarmKind::DivergedHistory)
 }
 
+/// Whether the servers that are up elect nobody, even if they are a majority.
+fn is_stuck(observed: &ClusterObservations) -> bool {
+    match observed.obstacle.as_ref().map(|found| found.kind) {
+        Some(ObstacleKind::Stuck) => true,
+        Some(ObstacleKind::Behind(committed)) => {
+            let mut logs = observed.statuses.iter();
+            silent(observed).is_empty()
+                && logs
+                    .all(|log| log.last_term < committed.term || log.last_index < committed.index)
+        }
+        Some(ObstacleKind::Local | ObstacleKind::Other) | None => false,
+    }
+}
+
 fn is_quorum_lost(observed: &ClusterObservations, servers: &[ServerHealth]) -> bool {
     let (up, all) = voters(observed, servers);
     let kind = observed.obstacle.as_ref().map(|found| found.kind);
     observed.health.is_none()
-        && (up < quorum(all) || kind == Some(ObstacleKind::Stuck))
+        && (up < quorum(all) || is_stuck(observed))
         && kind != Some(ObstacleKind::Local)
         && !has_diverged(observed)
         && !observed.statuses.iter().any(|status| status.has_leader)
@@ -105,7 +119,7 @@ pub(super) fn problem(observed: &ClusterObservations, servers: &[ServerHealth]) 
     if is_quorum_lost(observed, servers) {
         let needed = quorum(all);
         let mut what = format!("No cluster leader: {up} of {all} voters alive, {needed} needed.");
-        let stuck = obstacle.filter(|found| found.kind == ObstacleKind::Stuck);
+        let stuck = obstacle.filter(|_| is_stuck(observed));
         what.extend(stuck.map(|found| format!(" {}", found.what)));
         let mut steps = bring_back(observed, servers);
         steps.extend(recovery(observed, servers));
@@ -180,25 +194,35 @@ fn bring_back(observed: &ClusterObservations, servers: &[ServerHealth]) -> Vec<S
 
 /// The steps that give missing voters up.
 fn recovery(observed: &ClusterObservations, servers: &[ServerHealth]) -> Vec<Step> {
-    const CONDITION: &str =
-        "Only if they are permanently lost, and will never start with their old data";
+    let (up, all) = voters(observed, servers);
+    let (condition, loss) = if up == all {
+        (
+            "Only if no data directory with these entries is left",
+            "The missing writes are lost.",
+        )
+    } else {
+        (
+            "Only if they are permanently lost, and will never start with their old data",
+            "Writes that only they had are lost.",
+        )
+    };
     let Some(Survivor {
         name, last_index, ..
     }) = survivor(observed, servers)
     else {
         let silent = list(&silent(observed));
         return vec![Step::manual(match silent.as_str() {
-            "" => format!("{CONDITION}: form a new cluster, and restore a snapshot."),
+            "" => format!("{condition}: form a new cluster, and restore a snapshot."),
             _ if observed.node.is_empty() => {
-                format!("{CONDITION}: run `agent status` on one of {silent} for the next step.")
+                format!("{condition}: run `agent status` on one of {silent} for the next step.")
             }
             _ => format!(
-                "{CONDITION}: the logs of the others must be compared, and these do not answer: {silent}. Make them reachable, and upgrade them if they run a release before 0.3.0."
+                "{condition}: the logs of the others must be compared, and these do not answer: {silent}. Make them reachable, and upgrade them if they run a release before 0.3.0."
             ),
         })];
     };
     let text = format!(
-        "{CONDITION}: recover on {name}, which has the most complete log (index {last_index}). Writes that only they had are lost."
+        "{condition}: recover on {name}, which has the most complete log (index {last_index}). {loss}"
     );
     vec![
         Step::agent(text, "operator raft recover", &[]).on(&name),

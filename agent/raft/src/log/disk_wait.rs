@@ -1,0 +1,45 @@
+//! Records when openraft waits for the disk. It handles no message meanwhile.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A time for which openraft has waited for the disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct DiskWait {
+    /// Its length so far.
+    pub(crate) time: Duration,
+    /// Time since its end; zero before.
+    pub(crate) ago: Duration,
+    pub(crate) has_ended: bool,
+}
+
+/// Start and end of the last wait.
+#[derive(Default)]
+pub(super) struct DiskWaits(Mutex<Option<(Instant, Option<Instant>)>>);
+
+impl DiskWaits {
+    /// Runs `wait`, and records its time.
+    pub(super) async fn record<T>(&self, wait: impl Future<Output = T>) -> T {
+        let start = Instant::now();
+        *self.lock() = Some((start, None));
+        let result = wait.await;
+        *self.lock() = Some((start, Some(Instant::now())));
+        result
+    }
+
+    pub(super) fn last(&self) -> Option<DiskWait> {
+        let (start, end) = (*self.lock())?;
+        let now = Instant::now();
+        Some(DiskWait {
+            time: end.unwrap_or(now) - start,
+            ago: now - end.unwrap_or(now),
+            has_ended: end.is_some(),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<(Instant, Option<Instant>)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

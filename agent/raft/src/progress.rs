@@ -1,0 +1,149 @@
+//! Evidence that this server makes progress, and of how old its state is. Pure.
+//!
+//! Heartbeats show neither: they go on while entries are refused, while a disk stalls, and before a new server has any
+//! state.
+
+use std::fmt;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A step that every write takes on a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// Its entry is written to the log and synced.
+    Sync,
+    /// A quorum has it.
+    Commit,
+    /// It is applied to the state.
+    Apply,
+}
+
+/// Entries have been waiting for a step, which has completed for none of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Stall {
+    /// The first step that they wait for.
+    pub stage: Stage,
+    /// For how long.
+    pub time: Duration,
+}
+
+impl fmt::Display for Stage {
+    /// What a stall in this stage means.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Stage::Sync => "the disk is stalled: the Raft log cannot be synced",
+            Stage::Commit => "no quorum stores new log entries, so nothing is committed",
+            Stage::Apply => "committed entries have stopped being applied",
+        })
+    }
+}
+
+/// One observation of a stage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Sample {
+    /// A number that changes whenever the stage completes something.
+    pub(super) completed: u64,
+    /// Whether anything waits for it.
+    pub(super) has_work: bool,
+}
+
+/// Since when each stage has had work without completing any.
+#[derive(Debug, Default)]
+pub(super) struct Progress([Option<(u64, Instant)>; 3]);
+
+impl Progress {
+    const STAGES: [Stage; 3] = [Stage::Sync, Stage::Commit, Stage::Apply];
+
+    /// Records a sample of each stage, in the order of [`Stage`].
+    pub(super) fn observe(&mut self, samples: [Sample; 3], now: Instant) {
+        for (waiting, sample) in self.0.iter_mut().zip(samples) {
+            let unchanged = waiting.filter(|(completed, _)| *completed == sample.completed);
+            let since = unchanged.unwrap_or((sample.completed, now));
+            *waiting = sample.has_work.then_some(since);
+        }
+    }
+
+    /// The first stage that has been stalled for longer than `limit`.
+    pub(super) fn stall(&self, limit: Duration, now: Instant) -> Option<Stall> {
+        let mut stages = Self::STAGES.into_iter().zip(self.0);
+        stages.find_map(|(stage, waiting)| {
+            let time = now.saturating_duration_since(waiting?.1);
+            (time > limit).then_some(Stall { stage, time })
+        })
+    }
+}
+
+/// The last moment at which the state of this server is known to have been current.
+#[derive(Debug, Default)]
+pub(super) struct Freshness {
+    current_at: Option<Instant>,
+    /// A commit index of the leader that is not applied yet, and when it arrived.
+    awaited: Option<(u64, Instant)>,
+}
+
+impl Freshness {
+    /// Records that the leader had committed up to `index` at `now`. `applied` is this server's last applied index.
+    pub(super) fn record_commit(&mut self, index: u64, now: Instant, applied: Option<u64>) {
+        self.current_at(applied);
+        // A later index does not replace an earlier one, or a server that always trails would never be current.
+        let earlier = self.awaited.filter(|(awaited, _)| *awaited < index);
+        self.awaited = earlier.or(Some((index, now)));
+    }
+
+    /// Records that this server has led a quorum at `at`.
+    pub(super) fn record_leading(&mut self, at: Instant) {
+        self.current_at = self.current_at.max(Some(at));
+    }
+
+    /// `None` until this process has caught up for the first time.
+    pub(super) fn current_at(&mut self, applied: Option<u64>) -> Option<Instant> {
+        let reached = self.awaited.take_if(|(index, _)| Some(*index) <= applied);
+        self.current_at = self.current_at.max(reached.map(|(_, at)| at));
+        self.current_at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(3);
+
+    fn samples(syncs: Option<u64>, commits: Option<u64>) -> [Sample; 3] {
+        [syncs, commits, None].map(|waiting| Sample {
+            completed: waiting.unwrap_or(0),
+            has_work: waiting.is_some(),
+        })
+    }
+
+    #[test]
+    fn stage_stalls_only_while_it_has_work_and_completes_none() {
+        let (mut progress, start) = (Progress::default(), Instant::now());
+        let mut stage_at = |second, samples| {
+            let now = start + Duration::from_secs(second);
+            progress.observe(samples, now);
+            progress.stall(LIMIT, now).map(|stall| stall.stage)
+        };
+        assert_eq!(stage_at(0, samples(None, None)), None);
+        assert_eq!(stage_at(10, samples(None, Some(1))), None, "it was idle");
+        assert_eq!(stage_at(20, samples(None, Some(2))), None, "it is busy");
+        assert_eq!(stage_at(24, samples(Some(1), Some(2))), Some(Stage::Commit));
+        assert_eq!(stage_at(28, samples(Some(1), Some(2))), Some(Stage::Sync));
+        assert_eq!(stage_at(29, samples(None, None)), None);
+    }
+
+    #[test]
+    fn state_is_as_old_as_the_last_commit_index_that_it_has_reached() {
+        let (mut freshness, start) = (Freshness::default(), Instant::now());
+        let at = |second| start + Duration::from_secs(second);
+        freshness.record_commit(100, at(1), None);
+        freshness.record_commit(110, at(2), Some(1));
+        assert_eq!(freshness.current_at(Some(99)), None);
+        assert_eq!(freshness.current_at(Some(105)), Some(at(1)));
+        freshness.record_commit(120, at(3), Some(105));
+        assert_eq!(freshness.current_at(Some(105)), Some(at(1)));
+        freshness.record_commit(120, at(4), Some(105));
+        assert_eq!(freshness.current_at(Some(120)), Some(at(4)));
+    }
+}

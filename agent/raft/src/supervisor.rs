@@ -1,0 +1,167 @@
+//! Does for openraft what it does not do by itself: decides whether this server may stand for election, makes a leader
+//! step down that cannot lead, and records progress.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::raft::VoteRequest;
+use openraft::{Instant as _, Raft, ServerState};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::TypeConfig;
+use super::consensus::SILENCE_MAX;
+use super::contacts::Quorum;
+use super::election::{self, Candidacy, Leadership, StepDown};
+use super::greeting::Greeter;
+use super::lease::{Lease, leads_with_own_entry, quorum};
+use super::log::{DiskSpace, LogReader};
+use super::network::Shared as Network;
+use super::progress::{Progress, Sample, Stage, Stall};
+use super::state_machine::StateMachine;
+use super::status::Status;
+use super::types::{LogId, Vote};
+
+/// Time between two checks: less than the shortest election timeout.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Time for which openraft waits for the disk before its ticks stop. It would queue them without end.
+const TICK_PAUSE_AFTER: Duration = Duration::from_secs(1);
+
+/// Time for which a leader that could not commit leaves the election to the others.
+const ABSTENTION: Duration = Duration::from_secs(2);
+
+/// Supervises openraft on this server.
+pub(super) struct Supervisor {
+    pub(super) raft: Raft<TypeConfig, StateMachine>,
+    pub(super) network: Arc<Network>,
+    pub(super) greeter: Arc<Greeter>,
+    pub(super) log: LogReader,
+    pub(super) lease: Arc<Lease>,
+    pub(super) disk_space: watch::Receiver<DiskSpace>,
+    pub(super) progress: Mutex<Progress>,
+}
+
+impl Supervisor {
+    /// Runs for as long as Raft does. This server starts no election before `abstains_until`.
+    pub(super) async fn run(self: Arc<Self>, mut abstains_until: Instant) {
+        let mut disk_space = self.disk_space.clone();
+        let mut resigned_term = None;
+        loop {
+            let now = Instant::now();
+            self.record_progress(now);
+            if let Some((term, reason)) = self.reason_to_step_down(now)
+                && resigned_term.replace(term) != Some(term)
+            {
+                if reason == StepDown::NoCommit {
+                    abstains_until = now + ABSTENTION;
+                }
+                tracing::warn!(target: "raft", "stepping down as the leader: {reason}");
+                self.step_down(term);
+            }
+            let wait = self.log.last_disk_wait();
+            let is_blocked =
+                wait.is_some_and(|wait| !wait.has_ended && wait.time >= TICK_PAUSE_AFTER);
+            let may_campaign = now >= abstains_until && election::may_campaign(self.candidacy());
+            let config = self.raft.runtime_config();
+            config.tick(!is_blocked);
+            config.elect(may_campaign);
+            if let Ok(Err(_closed)) = timeout(CHECK_INTERVAL, disk_space.changed()).await {
+                sleep(CHECK_INTERVAL).await;
+            }
+        }
+    }
+
+    /// The stage at which writes are stuck on this server, if any.
+    pub(super) fn stall(&self) -> Option<Stall> {
+        let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        progress.stall(SILENCE_MAX, Instant::now())
+    }
+
+    fn record_progress(&self, now: Instant) {
+        let (last, synced) = (self.log.last(), self.log.sync_progress());
+        let known = self.network.gate.epochs.lock().last_committed();
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let index = |id: Option<LogId>| id.map(|id| id.index);
+        let sample = |completed: Option<u64>, wanted: Option<u64>| Sample {
+            completed: completed.unwrap_or(0),
+            has_work: completed < wanted,
+        };
+        let committed = index(metrics.local_committed);
+        // What was committed in a later term is no work for this server's leader.
+        let known = known.filter(|id| id.term <= metrics.current_term);
+        let samples = [
+            synced,
+            sample(committed, index(last)),
+            sample(
+                index(metrics.last_applied),
+                committed.max(known.map(|id| id.index)),
+            ),
+        ];
+        let led_at = match quorum(&metrics, &self.network.contacts) {
+            _ if !leads_with_own_entry(&metrics) => None,
+            Quorum::OnlyVoter => Some(now),
+            Quorum::At(confirmed) => now.checked_sub(confirmed.elapsed()),
+            Quorum::Missing => None,
+        };
+        drop(metrics);
+        if let Some(at) = led_at {
+            self.network.freshness().record_leading(at);
+        }
+        let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        progress.observe(samples, now);
+    }
+
+    fn candidacy(&self) -> Candidacy {
+        let last = self.log.last().map(Into::into);
+        let is_eligible = self.network.gate.check_own_candidacy(last).is_ok();
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let mut voters = metrics.membership_config.voter_ids();
+        Candidacy {
+            is_eligible: is_eligible && self.greeter.is_roll_call_complete(),
+            has_space: self.disk_space.borrow().lacking().is_none(),
+            only_voter: voters.all(|voter| voter == metrics.id),
+            last_disk_wait: self.log.last_disk_wait(),
+        }
+    }
+
+    /// The term that this server leads, and why it must not.
+    fn reason_to_step_down(&self, now: Instant) -> Option<(u64, StepDown)> {
+        let metrics = self.raft.metrics();
+        let term = {
+            let metrics = metrics.borrow_watched();
+            (metrics.state == ServerState::Leader).then_some(metrics.current_term)?
+        };
+        let stall = self.stall().filter(|stall| stall.stage == Stage::Commit);
+        let can_others_commit = || {
+            let mut status = Status::of(&metrics.borrow_watched(), self.log.last());
+            status.lacking_space = self.greeter.lacking_space();
+            status.has_quorum_of_successors()
+        };
+        let leadership = Leadership {
+            is_superseded: self.network.gate.is_superseded(term),
+            transfer_time: self.lease.waived_at(term).map(|at| now - at),
+            stall_time: stall
+                .filter(|_| can_others_commit())
+                .map(|stall| stall.time),
+        };
+        Some((term, election::reason_to_step_down(leadership)?))
+    }
+
+    /// Ends the leadership of `term`. openraft has no call for that, so this server votes in the next term for a server
+    /// that does not exist.
+    fn step_down(&self, term: u64) {
+        self.lease.waive(term);
+        let request = VoteRequest {
+            vote: Vote::new(term + 1, !self.network.identity.raft_id()),
+            last_log_id: Some(LogId::new_term_index(term + 1, 0)),
+            leadership_transfer: true,
+        };
+        // The response waits for the disk. An error means that Raft has stopped, which is reported elsewhere.
+        let raft = self.raft.clone();
+        tokio::spawn(async move { raft.vote(request).await.is_ok() });
+    }
+}
