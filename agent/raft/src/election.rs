@@ -24,6 +24,31 @@ const SLOW_VOTE: Duration = Duration::from_millis(50);
 /// Longest time that a server with a slow disk gives an election.
 pub(super) const ELECTION_TIME_MAX: Duration = Duration::from_secs(4);
 
+/// What each election that has failed adds to the time that the next one gets, and the most that they add.
+const BACKOFF_STEP: Duration = Duration::from_millis(200);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// Counts the terms that this server has entered without hearing from a leader. On a slow network an election, and the
+/// first message of its winner, take longer than the election timeout, so that each would be replaced by the next.
+#[derive(Debug, Default)]
+pub(super) struct ElectionBackoff {
+    term: u64,
+    failed: u32,
+}
+
+impl ElectionBackoff {
+    /// Returns how long to start no election, if `term` is new and follows one that elected nobody.
+    pub(super) fn observe(&mut self, term: u64, has_leader: bool) -> Option<Duration> {
+        let is_new = std::mem::replace(&mut self.term, term) != term;
+        self.failed = if has_leader {
+            0
+        } else {
+            self.failed + u32::from(is_new)
+        };
+        (is_new && self.failed > 1).then(|| (BACKOFF_STEP * (self.failed - 1)).min(BACKOFF_MAX))
+    }
+}
+
 /// The facts that decide whether this server may start an election.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Candidacy {
@@ -160,6 +185,19 @@ mod tests {
         assert!(!campaigns(500, 1999));
         assert!(campaigns(500, 2000));
         assert!(campaigns(60_000, 4000));
+    }
+
+    #[test]
+    fn elections_get_more_time_until_one_elects_a_leader() {
+        let mut backoff = ElectionBackoff::default();
+        assert_eq!(backoff.observe(1, true), None);
+        assert_eq!(backoff.observe(2, false), None);
+        assert_eq!(backoff.observe(3, false), Some(BACKOFF_STEP));
+        assert_eq!(backoff.observe(3, false), None);
+        let later = (4..20).filter_map(|term| backoff.observe(term, false));
+        assert_eq!(later.last(), Some(BACKOFF_MAX));
+        assert_eq!(backoff.observe(19, true), None);
+        assert_eq!(backoff.observe(20, false), None);
     }
 
     #[test]

@@ -25,6 +25,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -36,7 +37,7 @@ use super::election::ELECTION_TIME_MAX;
 use super::greeting::Greeting;
 use super::identity::Identity;
 use super::progress::Freshness;
-use super::runtime::outlast_timeout;
+use super::runtime::extend_timeout;
 use super::state_machine::{Content, Snapshot};
 use super::types::Vote;
 use super::wire::{
@@ -246,12 +247,6 @@ fn admitted<T: DeserializeOwned>(bytes: &[u8]) -> RpcResult<T> {
     }
 }
 
-/// Time limit for a pre-vote request. Slightly shorter than openraft's own, so that the connection pool learns that the
-/// connection is silent before openraft drops the call.
-fn pre_vote_timeout(option: &RPCOption) -> Duration {
-    option.hard_ttl() * 9 / 10
-}
-
 /// Removes the vote from a response to a pre-vote for `term`, unless it is of that term or a later one. openraft would take
 /// the vote for its former leader as news, end its round of pre-votes and restart its election timer.
 fn without_old_vote(mut response: VoteResponse<TypeConfig>, term: u64) -> VoteResponse<TypeConfig> {
@@ -283,13 +278,13 @@ impl OtherServer {
             body.extend_from_slice(&encode(message));
             Bytes::from(body)
         };
-        let answer = self
+        let called = self
             .shared
             .votes
-            .call(self.address(), method, request, timeout)
-            .await
-            .map_err(io_error)?;
-        admitted(&answer)
+            .call(self.address(), method, request, timeout);
+        // Beyond the call's own timeout, so that the pool learns that the connection is silent.
+        let answer = extend_timeout(Instant::now() + timeout * 2, called).await;
+        admitted(&answer.map_err(io_error)?)
     }
 
     /// Opens a connection and waits until the other server accepts it.
@@ -615,11 +610,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         async move {
+            // A heartbeat that openraft drops takes its connection along. So it gets the time to open one, and then half
+            // a lease for the response: the next one must not wait for longer.
+            let limit = self.server.shared.timeout;
             let AppendConnection {
                 read,
                 write,
                 replaced,
-            } = self.append_connection().await?;
+            } = extend_timeout(Instant::now() + limit, self.append_connection()).await?;
+            let deadline = Instant::now() + limit / 4;
             // openraft opens the next stream at once, with what is left to send.
             let must_end = CancellationToken::clone(&replaced).cancelled_owned();
             let input = input.take_until(must_end.boxed());
@@ -633,8 +632,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 writer,
                 replaced,
             };
-            let stream =
-                futures::stream::unfold(Some(answers), |answers| async { answers?.next().await });
+            let stream = futures::stream::unfold(Some(answers), move |answers| async move {
+                extend_timeout(deadline, answers?.next()).await
+            });
             Ok(stream.boxed())
         }
         .boxed()
@@ -645,19 +645,18 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         _: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        // The response waits for a sync, which may take longer than openraft allows.
-        let asked = self
-            .server
-            .request_vote(method::VOTE, request, ELECTION_TIME_MAX);
-        outlast_timeout(asked).await
+        // The response waits for a sync.
+        self.server
+            .request_vote(method::VOTE, request, ELECTION_TIME_MAX)
+            .await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let (term, timeout) = (request.vote.leader_id.term, pre_vote_timeout(&option));
+        let (term, timeout) = (request.vote.leader_id.term, self.server.shared.timeout);
         let asked = self.server.request_vote(method::PRE_VOTE, request, timeout);
         Ok(without_old_vote(asked.await?, term))
     }

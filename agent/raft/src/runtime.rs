@@ -77,22 +77,23 @@ impl AsyncRuntime for TokioRuntime {
 }
 
 thread_local! {
-    /// Whether the future that was polled last waits in [`outlast_timeout`].
-    static OUTLASTS: Cell<bool> = const { Cell::new(false) };
+    /// The deadline of [`extend_timeout`], if the future that was polled last waits there.
+    static EXTENSION: Cell<Option<time::Instant>> = const { Cell::new(None) };
 }
 
-/// Runs a future that has its own time limit, although the timeout that openraft has put around it expires.
-pub(crate) async fn outlast_timeout<F: Future>(future: F) -> F::Output {
+/// Runs `future`, and extends a timeout that openraft has put around it to `deadline`. openraft takes the time limits of
+/// its calls from the intervals of heartbeats and elections, which a slow network or disk exceeds at every attempt.
+pub(crate) async fn extend_timeout<F: Future>(deadline: time::Instant, future: F) -> F::Output {
     let mut future = pin!(future);
     poll_fn(|context| {
         let polled = future.as_mut().poll(context);
-        OUTLASTS.set(polled.is_pending());
+        EXTENSION.set(polled.is_pending().then_some(deadline));
         polled
     })
     .await
 }
 
-/// A future with a deadline, which does not apply during [`outlast_timeout`].
+/// A future with a deadline that [`extend_timeout`] can move.
 pub struct Timeout<F>(Pin<Box<F>>, Pin<Box<time::Sleep>>);
 
 /// The deadline of a [`Timeout`] has passed.
@@ -104,12 +105,14 @@ impl<F: Future> Future for Timeout<F> {
     type Output = Result<F::Output, Elapsed>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        OUTLASTS.set(false);
-        match self.0.as_mut().poll(context) {
-            Poll::Ready(output) => Poll::Ready(Ok(output)),
-            Poll::Pending if OUTLASTS.get() => Poll::Pending,
-            Poll::Pending => self.1.as_mut().poll(context).map(|()| Err(Elapsed)),
+        EXTENSION.set(None);
+        if let Poll::Ready(output) = self.0.as_mut().poll(context) {
+            return Poll::Ready(Ok(output));
         }
+        if let Some(later) = EXTENSION.get().filter(|later| *later > self.1.deadline()) {
+            self.1.as_mut().reset(later);
+        }
+        self.1.as_mut().poll(context).map(|()| Err(Elapsed))
     }
 }
 
@@ -296,15 +299,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn timeout_expires_unless_its_future_outlasts_it() {
-        let (limit, slow) = (Duration::from_secs(1), || {
-            time::sleep(Duration::from_secs(2))
-        });
-        assert!(
-            TokioRuntime::timeout(limit, outlast_timeout(slow()))
-                .await
-                .is_ok()
-        );
-        assert!(TokioRuntime::timeout(limit, slow()).await.is_err());
+    async fn timeout_expires_at_its_extended_deadline() {
+        let second = Duration::from_secs(1);
+        for (extension, completes) in [(0, false), (2, false), (4, true)] {
+            let deadline = time::Instant::now() + second * extension;
+            let slow = extend_timeout(deadline, time::sleep(second * 3));
+            assert_eq!(TokioRuntime::timeout(second, slow).await.is_ok(), completes);
+        }
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::TypeConfig;
 use super::consensus::SILENCE_MAX;
 use super::contacts::Quorum;
-use super::election::{self, Candidacy, Leadership, StepDown};
+use super::election::{self, Candidacy, ElectionBackoff, Leadership, StepDown};
 use super::greeting::Greeter;
 use super::lease::{Lease, leads_with_own_entry, quorum};
 use super::log::{DiskSpace, LogReader};
@@ -47,7 +47,7 @@ impl Supervisor {
     /// Runs for as long as Raft does. This server starts no election before `abstains_until`.
     pub(super) async fn run(self: Arc<Self>, mut abstains_until: Instant) {
         let mut disk_space = self.disk_space.clone();
-        let mut resigned_term = None;
+        let (mut resigned_term, mut backoff) = (None, ElectionBackoff::default());
         loop {
             let now = Instant::now();
             self.record_progress(now);
@@ -59,6 +59,12 @@ impl Supervisor {
                 }
                 tracing::warn!(target: "raft", "stepping down as the leader: {reason}");
                 self.step_down(term);
+            }
+            let (term, has_leader) = self.term();
+            if let Some(pause) = backoff.observe(term, has_leader) {
+                // Or all servers would start the next election at once.
+                let jitter = self.network.env.random.below(pause.as_millis() as u64);
+                abstains_until = abstains_until.max(now + pause + Duration::from_millis(jitter));
             }
             let wait = self.log.last_disk_wait();
             let is_blocked =
@@ -112,6 +118,17 @@ impl Supervisor {
         }
         let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         progress.observe(samples, now);
+    }
+
+    /// The current term, and whether its leader has committed an entry that this server knows of.
+    fn term(&self) -> (u64, bool) {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let committed = metrics.cluster_committed.map(|id| id.leader_id.term);
+        (
+            metrics.current_term,
+            committed == Some(metrics.current_term),
+        )
     }
 
     fn candidacy(&self) -> Candidacy {

@@ -1,10 +1,12 @@
 use futures::stream;
 use openraft::entry::RaftEntry as _;
+use openraft_rt::AsyncRuntime as _;
 use uuid::Uuid;
 
 use super::*;
 use crate::epochs::store::EpochStore;
 use crate::log::LogStore;
+use crate::runtime::TokioRuntime;
 use crate::transport::fake_net::{FakeNet, Server};
 use crate::types::{Entry, LogId};
 use agent_env::{MemoryDisk, SeededRandom, SystemClock};
@@ -205,4 +207,16 @@ fn refusal_of_a_pre_vote_carries_a_vote_only_if_its_term_is_news() {
     };
     assert_eq!(term_of(Vote::new_committed(4, 2)), 0);
     assert_eq!(term_of(Vote::new(5, 2)), 5);
+}
+
+/// The connection opens within openraft's timeout, and the response would come after it.
+#[tokio::test(start_paused = true)]
+async fn heartbeat_waits_for_a_response_after_its_interval() {
+    let net = Arc::new(FakeNet::new(Server::Admitting, Duration::from_millis(50)));
+    let (mut peer, interval) = (peer(net), Duration::from_millis(60));
+    let started = Instant::now();
+    let heartbeat = peer.append_entries(append(0, 0, 0), RPCOption::new(interval));
+    assert!(TokioRuntime::timeout(interval, heartbeat).await.is_err());
+    let waited = started.elapsed().as_millis();
+    assert!((250..300).contains(&waited), "{waited} ms");
 }
