@@ -7,6 +7,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tracing::level_filters::LevelFilter;
@@ -19,14 +20,22 @@ use crate::config::LogSettings;
 pub mod audit;
 mod file;
 pub mod line;
+mod queue;
 #[cfg(test)]
 mod tests;
 
 use file::LogFile;
 use line::Line;
+use queue::Queue;
 
 /// Most lines that wait for one slow `monitor`. More are dropped and counted. Consul keeps as many.
 const MONITOR_QUEUE_LINES: usize = 512;
+
+/// Longest wait for an output to write the lines that are queued.
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Writes a line to standard output, or queues it.
+type Console = Arc<dyn Fn(Arc<str>) + Send + Sync>;
 
 /// Handle of the process's log. Cloning is cheap.
 #[derive(Clone)]
@@ -40,8 +49,9 @@ struct Inner {
     /// Rank of the least severe level that any output shows, monitors included.
     wanted: AtomicU8,
     json: bool,
-    console: Box<dyn Fn(&str) + Send + Sync>,
-    file: Mutex<Option<LogFile>>,
+    console: Console,
+    console_queue: Option<Queue>,
+    file: Option<(Arc<Mutex<LogFile>>, Queue)>,
     monitors: Mutex<Vec<Sink>>,
 }
 
@@ -64,6 +74,9 @@ pub enum Error {
         /// The error of the operating system.
         source: io::Error,
     },
+    /// The thread that writes the lines cannot be started.
+    #[error("cannot start a thread for the log: {0}")]
+    StartThread(#[source] io::Error),
     /// Tracing is already set up in this process.
     #[error("logging is already set up in this process")]
     SetUpTwice,
@@ -75,9 +88,18 @@ impl Log {
     /// # Errors
     /// See [`Error`].
     pub fn install(settings: &LogSettings) -> Result<Log, Error> {
-        let log = Log::new(settings, Box::new(print_line))?;
+        let queue = start_queue(print_line, settings.json)?;
+        let console = queue.clone();
+        let console = Arc::new(move |line| console.push(line));
+        let log = Log::new(settings, console, Some(queue))?;
         let subscriber = tracing_subscriber::registry().with(log.layer());
         tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::SetUpTwice)?;
+        // A panic aborts the process, and the lines before it may explain it.
+        let (flushed, print_panic) = (log.clone(), std::panic::take_hook());
+        std::panic::set_hook(Box::new(move |panic| {
+            flushed.flush();
+            print_panic(panic);
+        }));
         Ok(log)
     }
 
@@ -88,24 +110,30 @@ impl Log {
                 level: AtomicU8::new(rank(Level::INFO)),
                 wanted: AtomicU8::new(rank(Level::INFO)),
                 json: false,
-                console: Box::new(|_| {}),
-                file: Mutex::default(),
+                console: Arc::new(|_| {}),
+                console_queue: None,
+                file: None,
                 monitors: Mutex::default(),
             }),
         }
     }
 
-    fn new(settings: &LogSettings, console: Box<dyn Fn(&str) + Send + Sync>) -> Result<Log, Error> {
+    fn new(
+        settings: &LogSettings,
+        console: Console,
+        console_queue: Option<Queue>,
+    ) -> Result<Log, Error> {
         let file = settings.file.as_deref();
         let file = file.map(|path| LogFile::open(path, settings.rotation, now_ms()));
-        let file = file.transpose()?;
+        let file = file.map(|file| start_file(file?, Arc::clone(&console), settings.json));
         Ok(Log {
             inner: Arc::new(Inner {
                 level: AtomicU8::new(rank(settings.level)),
                 wanted: AtomicU8::new(rank(settings.level)),
                 json: settings.json,
                 console,
-                file: Mutex::new(file),
+                console_queue,
+                file: file.transpose()?,
                 monitors: Mutex::default(),
             }),
         })
@@ -136,15 +164,24 @@ impl Log {
         self.inner.refresh();
     }
 
-    /// Opens the log file again, after logrotate has moved it.
+    /// Waits until the lines so far are written, but not for an output that is stalled.
+    pub fn flush(&self) {
+        let file = self.inner.file.iter().map(|(_, queue)| queue);
+        for queue in self.inner.console_queue.iter().chain(file) {
+            queue.flush(FLUSH_TIME_MAX);
+        }
+    }
+
+    /// Opens the log file again, after logrotate has moved it. Waits for the disk.
     ///
     /// # Errors
     /// [`Error::OpenFile`]; the old file stays in use.
     pub fn reopen(&self) -> Result<(), Error> {
-        match &mut *lock(&self.inner.file) {
-            Some(file) => file.reopen(now_ms()),
-            None => Ok(()),
-        }
+        let Some((file, queue)) = &self.inner.file else {
+            return Ok(());
+        };
+        queue.flush(FLUSH_TIME_MAX);
+        lock(file).reopen(now_ms())
     }
 
     /// Follows the log from now on, with its own level.
@@ -182,14 +219,8 @@ impl Monitor {
     pub async fn next(&mut self) -> Option<Arc<str>> {
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
-            let line = Line {
-                unix_ms: now_ms(),
-                level: Level::WARN,
-                module: "agent",
-                message: "log lines were dropped, because this monitor reads too slowly".into(),
-                fields: vec![("count", dropped.into())],
-            };
-            return Some(line.print(self.json).into());
+            let message = "log lines were dropped, because this monitor reads too slowly";
+            return Some(warning(message, "count", dropped.into(), self.json).into());
         }
         self.lines.recv().await
     }
@@ -233,20 +264,10 @@ impl Inner {
         };
         if rank(line.level) <= self.level.load(Ordering::Relaxed) {
             let printed = render(self.json);
-            (self.console)(&printed);
-            if let Some(file) = &mut *lock(&self.file)
-                && let Err(error) = file.write(&printed, line.unix_ms)
-            {
-                let message = "Cannot rotate the log file, still writing to the old one";
-                let warning = Line {
-                    unix_ms: line.unix_ms,
-                    level: Level::WARN,
-                    module: "agent",
-                    message: message.into(),
-                    fields: vec![("error", error.to_string().into())],
-                };
-                (self.console)(&warning.print(self.json));
+            if let Some((_, queue)) = &self.file {
+                queue.push(Arc::clone(&printed));
             }
+            (self.console)(printed);
         }
         for sink in lock(&self.monitors).iter() {
             if line.level <= sink.level && sink.lines.try_send(render(sink.json)).is_err() {
@@ -287,6 +308,41 @@ impl<S: Subscriber> Layer<S> for LineLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         self.0.write(&Line::of(event, now_ms()));
     }
+}
+
+fn start_queue(write: impl FnMut(&str) + Send + 'static, json: bool) -> Result<Queue, Error> {
+    let message = "log lines were dropped, because this output was stalled or too slow";
+    let report = move |count: u64| warning(message, "count", count.into(), json);
+    Queue::start(write, report).map_err(Error::StartThread)
+}
+
+/// Starts the thread that writes to the log file. Its errors go to `console`.
+fn start_file(
+    file: LogFile,
+    console: Console,
+    json: bool,
+) -> Result<(Arc<Mutex<LogFile>>, Queue), Error> {
+    let file = Arc::new(Mutex::new(file));
+    let written = Arc::clone(&file);
+    let write = move |line: &str| {
+        if let Err(error) = lock(&written).write(line, now_ms()) {
+            let message = "Cannot rotate the log file, still writing to the old one";
+            console(warning(message, "error", error.to_string().into(), json).into());
+        }
+    };
+    Ok((file, start_queue(write, json)?))
+}
+
+/// A line about the log itself, with one field.
+fn warning(message: &str, key: &'static str, value: serde_json::Value, json: bool) -> String {
+    let line = Line {
+        unix_ms: now_ms(),
+        level: Level::WARN,
+        module: "agent",
+        message: message.into(),
+        fields: vec![(key, value)],
+    };
+    line.print(json)
 }
 
 fn print_line(line: &str) {

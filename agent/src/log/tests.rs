@@ -92,8 +92,11 @@ fn captured(level: Level) -> (Log, Arc<Mutex<String>>) {
         file: None,
         rotation: LogRotation::default(),
     };
-    let print = Box::new(move |line: &str| lock(&console).push_str(line));
-    (Log::new(&settings, print).expect("no file to open"), text)
+    let print = Arc::new(move |line: Arc<str>| lock(&console).push_str(&line));
+    (
+        Log::new(&settings, print, None).expect("no file to open"),
+        text,
+    )
 }
 
 /// The printed lines without their timestamps.
@@ -179,12 +182,13 @@ fn reopening_creates_a_moved_log_file_again() {
         file: Some(path.clone()),
         rotation: LogRotation::default(),
     };
-    let log = Log::new(&settings, Box::new(|_| {})).expect("writable");
+    let log = Log::new(&settings, Arc::new(|_| {}), None).expect("writable");
     log.inner.write(&line("one", &[]));
     std::fs::rename(&path, dir.path().join("old.log")).expect("moved");
     log.inner.write(&line("two", &[]));
     log.reopen().expect("writable");
     log.inner.write(&line("three", &[]));
+    log.flush();
     let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).expect("there");
     assert_eq!(read("old.log").lines().count(), 2);
     assert!(read("agent.log").ends_with("consul: three\n"));
@@ -192,7 +196,7 @@ fn reopening_creates_a_moved_log_file_again() {
         file: Some(dir.path().join("no/such/file")),
         ..settings
     };
-    let Err(error) = Log::new(&settings, Box::new(|_| {})) else {
+    let Err(error) = Log::new(&settings, Arc::new(|_| {}), None) else {
         panic!("should fail");
     };
     assert!(
