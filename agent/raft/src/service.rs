@@ -36,6 +36,10 @@ use agent_state::{KeyTable, StoreDecoder};
 /// Most append requests that wait for openraft; more stay in the socket's buffer.
 const APPEND_QUEUE: usize = 16;
 
+/// Longest wait for Raft's responses after the last request of a connection. While Raft waits for the disk, a leader gives
+/// up one connection after the other, and they would use up the limit for its address.
+const LAST_RESPONSES_WAIT: Duration = Duration::from_millis(500);
+
 /// How long new entries wait for disk space before their connection is closed. The leader then retries and sends little
 /// more than the socket's buffer meanwhile.
 const FULL_DISK_WAIT: Duration = Duration::from_millis(500);
@@ -207,7 +211,10 @@ impl Service {
         let (network, metrics) = (self.network.clone(), self.raft.metrics());
         let (queue, requests) = mpsc::channel(APPEND_QUEUE);
         let mut disk_space = self.disk_space.clone();
+        let has_ended = CancellationToken::new();
+        let reading = has_ended.clone().drop_guard();
         let reader = AbortOnDropHandle::new(tokio::spawn(async move {
+            let _reading = reading;
             let mut read = BufReader::with_capacity(APPEND_BUFFER, read);
             while let Some(frame) = read_frame(&mut read)
                 .await
@@ -252,7 +259,11 @@ impl Service {
         });
         // Requests that were synced together are answered in one write, which wakes the leader once.
         let results = self.raft.stream_append(requests).ready_chunks(APPEND_QUEUE);
-        let mut results = std::pin::pin!(results);
+        let abandoned = async {
+            has_ended.cancelled().await;
+            tokio::time::sleep(LAST_RESPONSES_WAIT).await;
+        };
+        let mut results = std::pin::pin!(results.take_until(abandoned));
         let mut answers = Vec::new();
         while let Some(ready) = results.next().await {
             answers.clear();
