@@ -5,6 +5,7 @@
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -14,11 +15,12 @@ use crate::config::{self, Config, FlagSettings, Format, Machine};
 use crate::log::{self, Log};
 use crate::node::{self, Node, Phase};
 use crate::{data_dir, dns, http};
-use agent_env::{Env, RuntimeThread, Threads, text_file};
+use agent_env::{Env, EventLoop, MonitoredDisk, RealDisk, RuntimeThread, Threads, text_file};
 
 mod api;
 mod auto_reload;
 mod banner;
+mod exit_deadline;
 mod files;
 mod lifecycle;
 mod owner;
@@ -30,6 +32,7 @@ mod shortage;
 mod signals;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 mod watches;
 
 use api::Bound;
@@ -39,6 +42,7 @@ use lifecycle::{Ended, Running, run_until_exit};
 use reload::{Reloader, load};
 use service_manager::ServiceManager;
 use signals::Signal;
+use watchdog::Watchdog;
 
 /// Longest time that a leave after a signal may take, in addition to `leave_drain_time`. Consul's limit is 15 s in
 /// total.
@@ -131,6 +135,7 @@ pub(crate) fn run(
     let finished = data_dir::finish(&Env::real(), &config.data_dir);
     finished.map_err(failed("complete the clone in", &config.data_dir))?;
     let log = shortage::retry(|| Log::install(&config.log))?;
+    let _flush = FlushOnDrop(log.clone());
     let _pid_file = PidFile::write(&config)?;
     let node_id = text_file::read(config.data_dir.join("node-id")).ok();
     let banner = banner::print(&config, node_id.as_deref().map(str::trim));
@@ -159,6 +164,7 @@ pub(crate) fn run(
     let (threads, _guard) = shortage::retry(|| Threads::start(main.handle().clone(), limit))?;
     let env = Env {
         threads,
+        disk: Arc::new(MonitoredDisk::new(RealDisk)),
         ..Env::real()
     };
     let service_manager = ServiceManager::at(std::env::var_os(service_manager::SOCKET));
@@ -166,9 +172,18 @@ pub(crate) fn run(
     main.block_on(serve(
         env,
         reloader,
-        raft.as_ref().map(RuntimeThread::handle),
+        raft.as_ref().map(RuntimeThread::event_loop),
         log,
     ))
+}
+
+/// Writes the last lines of the log before the process ends.
+struct FlushOnDrop(Log);
+
+impl Drop for FlushOnDrop {
+    fn drop(&mut self) {
+        self.0.flush();
+    }
 }
 
 /// Most threads for requests: the configured number, or that of the cores which the affinity mask and the cgroup's quota
@@ -190,14 +205,28 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error 
     }
 }
 
-async fn serve(env: Env, reloader: Reloader, raft: Option<Handle>, log: Log) -> Result<u8, Error> {
+async fn serve(
+    env: Env,
+    reloader: Reloader,
+    raft: Option<EventLoop>,
+    log: Log,
+) -> Result<u8, Error> {
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
     let mut signals = signals::listen()?;
     // Before the node reads its certificates, so that no change is missed.
     let is_automatic = reloader.current().auto_reload_config;
     let auto_reload = is_automatic.then(|| auto_reload::prepare(reloader.clone()));
-    let starting = shortage::retry_async(async || start(&env, &reloader, raft.clone()).await);
-    let (node, bound) = tokio::select! {
+    let starting = async {
+        let watchdog = shortage::retry_async(async || {
+            let variable = |name: &str| std::env::var(name).ok();
+            let keep_alive = reloader.service_manager().keep_alive(&variable)?;
+            Watchdog::start(Arc::clone(&env.disk), log.clone(), keep_alive)
+        });
+        let watchdog = watchdog.await?;
+        let started = shortage::retry_async(async || start(&env, &reloader, raft.as_ref()).await);
+        Ok::<_, Error>((watchdog, started.await?))
+    };
+    let (watchdog, (node, bound)) = tokio::select! {
         started = starting => started?,
         Some(signal) = interrupted(&mut signals) => {
             tracing::info!(target: "agent", signal = signal.name(), "Caught while starting, exiting");
@@ -205,12 +234,18 @@ async fn serve(env: Env, reloader: Reloader, raft: Option<Handle>, log: Log) -> 
         }
     };
     reloader.attach(node.clone());
+    watchdog.supervise(watchdog::Agent {
+        node: node.clone(),
+        raft,
+        reloader: reloader.clone(),
+    });
     let api = bound.serve(&node, env, log, reloader.clone());
     let _auto_reload = auto_reload.map(|start| start());
     tracing::info!(target: "agent", "Consul agent running!");
     // Without waiting for other servers: a unit that joins only later would be killed and started again and again.
     reloader.service_manager().ready();
     let code = run_until_exit(&node, &mut signals, &reloader, LEAVE_TIME_MAX).await;
+    watchdog.expect_exit(code);
     api.close().await;
     tracing::info!(target: "agent", code, "Exit code");
     Ok(code)
@@ -220,11 +255,11 @@ async fn serve(env: Env, reloader: Reloader, raft: Option<Handle>, log: Log) -> 
 async fn start(
     env: &Env,
     reloader: &Reloader,
-    raft: Option<Handle>,
+    raft: Option<&EventLoop>,
 ) -> Result<(Node, Bound), StartError> {
     let config = Config::clone(&reloader.current());
     let bound = api::bind(env, &config).await?;
-    let raft = raft.unwrap_or_else(Handle::current);
+    let raft = raft.map_or_else(Handle::current, |raft| raft.handle.clone());
     let node = node::start(env.clone(), config, raft).await?;
     Ok((node, bound))
 }

@@ -18,6 +18,7 @@ mod leadership;
 mod leave;
 mod limits;
 mod listen;
+mod liveness;
 mod local;
 mod login;
 mod member_metrics;
@@ -53,6 +54,7 @@ pub(crate) use certificates::LeafWatch;
 pub use found::{Found, Version};
 pub use gauges::Gauge;
 pub use leadership::{Obstacle, ObstacleKind};
+pub(crate) use liveness::VitalTask;
 pub use local::ReloadError;
 pub use observations::ClusterObservations;
 pub use route::CacheControl;
@@ -129,6 +131,8 @@ struct Inner {
     leaves: crate::ca::LeafCache,
     /// Why an `auto_encrypt` client has no certificate yet.
     certificate_error: arc_swap::ArcSwapOption<String>,
+    /// What the watchdog has found stuck.
+    stuck: arc_swap::ArcSwapOption<String>,
     server: Option<Server>,
     /// Address at which a client last reached the leader.
     leader_hint: std::sync::Mutex<Option<SocketAddr>>,

@@ -6,10 +6,19 @@ use tokio::process::Command;
 /// The variable with the socket of the service manager, which only the agent itself may send messages to.
 pub(crate) const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
 
+/// The variable with the timeout of the service manager's watchdog, in microseconds.
+pub(crate) const WATCHDOG_USEC: &str = "WATCHDOG_USEC";
+
+/// The variable with the process that this watchdog is for.
+pub(crate) const WATCHDOG_PID: &str = "WATCHDOG_PID";
+
 /// Makes a command the leader of a new process group, so that signals to the agent's group do not reach it, and keeps the
 /// service manager from taking it for the agent.
 pub(crate) fn separate(command: &mut Command) -> &mut Command {
-    command.env_remove(NOTIFY_SOCKET).process_group(0)
+    for variable in [NOTIFY_SOCKET, WATCHDOG_USEC, WATCHDOG_PID] {
+        command.env_remove(variable);
+    }
+    command.process_group(0)
 }
 
 /// The process group of a command that was started as the leader of a new one. It is killed when this is dropped, unless

@@ -8,6 +8,10 @@ use std::time::Duration;
 
 use super::shortage::sync_failed;
 
+mod monitored;
+
+pub use monitored::{DiskActivity, MonitoredDisk, PendingCall};
+
 /// The file system operations that a node needs.
 ///
 /// Calls block. A file name is durable only after [`Disk::sync_dir`] of its folder, and content only after
@@ -36,6 +40,11 @@ pub trait Disk: Send + Sync {
     /// Simulated duration of a sync, which the writer waits before each one. Zero on a real disk.
     fn sync_latency(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// What the disk is doing. Never blocks. Empty unless the disk records its calls, as [`MonitoredDisk`] does.
+    fn activity(&self) -> DiskActivity {
+        DiskActivity::default()
     }
 
     /// Reads a whole file.

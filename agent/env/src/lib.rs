@@ -24,7 +24,7 @@ mod unfinished_file;
 pub use backoff::{Backoff, with_jitter};
 pub use clock::{Clock, SystemClock};
 pub use descriptors::{DescriptorPermit, DescriptorUse, Descriptors, raise_descriptor_limit};
-pub use disk::{Disk, File, RealDisk, write_atomic};
+pub use disk::{Disk, DiskActivity, File, MonitoredDisk, PendingCall, RealDisk, write_atomic};
 pub use file_lock::FileLock;
 pub use memory::{Keep, MemoryDisk};
 pub use net::{BoxStream, Datagrams, Listener, Net, RealNet, Stream, connect_to_host};
@@ -33,8 +33,8 @@ pub use retrying_listener::RetryingListener;
 pub use shortage::Shortage;
 pub use sockets::listen_tcp;
 pub use threads::{
-    Pooled, RuntimeThread, Threads, ThreadsGuard, for_all_requests, is_timers_thread, leave_pool,
-    main_runtime, move_to_pool,
+    EventLoop, Pooled, RunState, RuntimeThread, ThreadId, ThreadState, Threads, ThreadsGuard,
+    for_all_requests, is_timers_thread, leave_pool, main_runtime, move_to_pool, thread_states,
 };
 pub use unfinished_file::UnfinishedFile;
 

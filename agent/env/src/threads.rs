@@ -21,9 +21,11 @@ mod load;
 mod pool;
 mod requests;
 mod runtime;
+mod states;
 
 pub use pool::{Pooled, leave_pool, move_to_pool};
-pub use runtime::{RuntimeThread, main_runtime};
+pub use runtime::{EventLoop, RuntimeThread, main_runtime};
+pub use states::{RunState, ThreadId, ThreadState, thread_states};
 
 use pool::Pool;
 use requests::RequestThreads;
@@ -35,7 +37,8 @@ use requests::RequestThreads;
 pub struct Threads(Option<Arc<Shared>>);
 
 struct Shared {
-    timers: Handle,
+    main: EventLoop,
+    timers: EventLoop,
     requests: Arc<RequestThreads>,
     streams: Arc<RequestThreads>,
     pool: Arc<Pool>,
@@ -86,7 +89,12 @@ impl Threads {
         let timers = RuntimeThread::start(Role::Timers)?;
         ROLE.set(Some(Role::Requests(0)));
         let shared = Arc::new(Shared {
-            timers: timers.handle(),
+            main: EventLoop {
+                name: "main",
+                thread: ThreadId::current(),
+                handle: main.clone(),
+            },
+            timers: timers.event_loop(),
             requests: Arc::new(RequestThreads::new(Role::Requests, main.clone(), limit)),
             streams: Arc::new(RequestThreads::new(Role::Streams, main, limit)),
             pool: Arc::new(Pool::new(limit)),
@@ -104,7 +112,7 @@ impl Threads {
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
         match &self.0 {
-            Some(shared) => shared.timers.spawn(task),
+            Some(shared) => shared.timers.handle.spawn(task),
             None => tokio::spawn(task),
         }
     }
@@ -153,6 +161,20 @@ impl Threads {
         self.0
             .as_ref()
             .map_or(1, |shared| shared.requests.measure())
+    }
+
+    /// The event loop of the timers thread.
+    pub fn for_timers(&self) -> Option<&EventLoop> {
+        Some(&self.0.as_ref()?.timers)
+    }
+
+    /// The event loops of the request threads and stream threads that have started. Never waits.
+    pub fn for_requests(&self) -> Vec<EventLoop> {
+        let Some(shared) = &self.0 else {
+            return Vec::new();
+        };
+        let others = [&shared.requests, &shared.streams].map(|threads| threads.started());
+        [vec![shared.main.clone()], others.concat()].concat()
     }
 
     /// The runtime of a request thread, which is started if necessary; `None` if that fails.

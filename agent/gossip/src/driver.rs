@@ -105,6 +105,8 @@ pub(crate) enum Command {
         /// The exchange that waits for it.
         waiting: Option<Box<Command>>,
     },
+    /// Only replies, which shows that the driver runs.
+    Probe { reply: oneshot::Sender<()> },
     /// Result of writing a snapshot.
     SnapshotWritten(std::io::Result<()>),
     /// Stops without notifying other members.
@@ -385,6 +387,9 @@ impl Driver {
             }
             Command::Exchanged { purpose, result } => self.exchanged(purpose, result),
             Command::Probed { moves, waiting } => self.probed(moves, waiting.map(|boxed| *boxed)),
+            Command::Probe { reply } => {
+                let _ = reply.send(());
+            }
             Command::SnapshotWritten(result) => {
                 // Logged once while the disk stays full; the write is retried.
                 let failed_before = std::mem::replace(&mut self.snapshot_failed, result.is_err());

@@ -81,6 +81,8 @@ pub(super) enum OpenError {
 pub(super) struct Sealer {
     pool: String,
     ring: RwLock<Ring>,
+    /// Held while the keyring is changed and saved. `ring` is not, because every datagram needs it.
+    changing: Mutex<()>,
     file: Option<PathBuf>,
     verify_incoming: bool,
     verify_outgoing: bool,
@@ -189,6 +191,7 @@ impl Sealer {
             senders: Mutex::default(),
             unopened: AtomicU64::new(0),
             replayed: AtomicU64::new(0),
+            changing: Mutex::default(),
             ring: RwLock::new(Ring {
                 keys: keys.clone(),
                 sealing_key,
@@ -224,18 +227,37 @@ impl Sealer {
         ring.keys.keys().iter().map(ToString::to_string).collect()
     }
 
+    /// As [`Sealer::change`], on another thread: gossip must not wait for the disk.
+    pub(super) async fn change_in_background(
+        self: &Arc<Self>,
+        op: &KeyringOp,
+    ) -> Result<(), String> {
+        if matches!(op, KeyringOp::List) {
+            return Ok(());
+        }
+        if !self.env.disk.wants_threads() {
+            return self.change(op);
+        }
+        let (sealer, op) = (Arc::clone(self), op.clone());
+        let changed = tokio::task::spawn_blocking(move || sealer.change(&op)).await;
+        changed.map_err(|error| error.to_string())?
+    }
+
     /// Changes the keyring and saves it.
     ///
     /// # Errors
     /// Why the change is not allowed, in Consul's words. The keyring is unchanged then.
     pub(super) fn change(&self, op: &KeyringOp) -> Result<(), String> {
-        let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
+        let _one = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
         let keys = ring.keys.after(op)?;
         if keys == ring.keys {
             return Ok(());
         }
+        drop(ring);
         self.save_keys(&keys)
             .map_err(|error| format!("the keyring could not be written: {error}"))?;
+        let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
         ring.sealing_key = derive(&keys.keys()[0], &self.own_id, &purpose(&self.pool));
         ring.keys = keys;
         drop(ring);

@@ -514,6 +514,11 @@ impl Gossip {
         answer.await.ok()
     }
 
+    /// Returns when the task that runs the protocol has responded, or has ended.
+    pub async fn probe(&self) {
+        self.ask(|reply| Command::Probe { reply }).await;
+    }
+
     /// Whether the pool is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.shared.sealer.is_some()
@@ -523,8 +528,8 @@ impl Gossip {
     ///
     /// # Errors
     /// Why the change is not allowed, in Consul's words.
-    pub fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, String> {
-        self.shared.change_keys(op)
+    pub async fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, String> {
+        self.shared.change_keys(op).await
     }
 
     /// Changes or lists the keys of a member.
@@ -537,7 +542,7 @@ impl Gossip {
         op: &KeyringOp,
     ) -> Result<Vec<String>, String> {
         if member.id == self.settings.id {
-            return self.change_keys(op);
+            return self.change_keys(op).await;
         }
         let result = sync::change_keys(&self.env, &self.shared, member.addr, op).await;
         result.map_err(|error| error.to_string())?

@@ -84,7 +84,7 @@ impl Shared {
         }
     }
 
-    pub(super) fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, String> {
+    pub(super) async fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, String> {
         let Some(sealer) = &self.sealer else {
             return Err(match op {
                 KeyringOp::List => "Keyring is empty (encryption not enabled)",
@@ -92,7 +92,7 @@ impl Shared {
             }
             .to_owned());
         };
-        sealer.change(op)?;
+        sealer.change_in_background(op).await?;
         Ok(sealer.keys())
     }
 

@@ -301,7 +301,7 @@ async fn serve_one(
     };
     let (kind, payload) = request;
     let frame = match kind {
-        FrameKind::Keyring if key.is_some() => handle_keyring(shared, &payload)?,
+        FrameKind::Keyring if key.is_some() => handle_keyring(shared, &payload).await?,
         _ => match response_to(kind, &payload, requests).await? {
             Some(frame) => frame,
             None => return Ok(()),
@@ -316,10 +316,10 @@ async fn serve_one(
 }
 
 /// Handles an operation on the keyring and encodes the response.
-fn handle_keyring(shared: &Shared, payload: &[u8]) -> Result<Vec<u8>, StreamError> {
+async fn handle_keyring(shared: &Shared, payload: &[u8]) -> Result<Vec<u8>, StreamError> {
     let op: Result<KeyringOp, _> = postcard::from_bytes(payload);
     let op = op.map_err(|_| DecodeError::Invalid("operation on keys"))?;
-    let keys = postcard::to_stdvec(&shared.change_keys(&op));
+    let keys = postcard::to_stdvec(&shared.change_keys(&op).await);
     let keys = keys.map_err(|_| DecodeError::TooLong("keyring"))?;
     Ok(encode_frame(FrameKind::Keys, &keys)?)
 }

@@ -39,6 +39,7 @@ use agent_env::Env;
 use agent_state::Outcome;
 
 mod other_servers;
+mod probes;
 mod transfer;
 
 /// Longest silence of a leader, or of its quorum, after which it counts as gone: far above the heartbeat interval and any

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -73,6 +73,8 @@ pub struct Identity {
     path: PathBuf,
     raft_id: RaftId,
     content: Mutex<Content>,
+    /// Held while a change is saved. `content` is not, so that readers do not wait for the disk.
+    changing: Mutex<()>,
     cluster: watch::Sender<Option<Uuid>>,
 }
 
@@ -118,6 +120,7 @@ impl Identity {
             path,
             raft_id,
             content: Mutex::new(content),
+            changing: Mutex::default(),
             cluster,
         })
     }
@@ -190,14 +193,28 @@ impl Identity {
         })
     }
 
+    /// Runs one of the changes above on another thread, so that the caller's does not wait for the disk.
+    ///
+    /// Not cancel safe: the change is made even if the future is dropped.
+    pub async fn in_background(
+        self: &Arc<Self>,
+        change: impl FnOnce(&Self) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        let identity = Arc::clone(self);
+        let changed = crate::run_blocking(self.env.disk.wants_threads(), move || change(&identity));
+        changed.await.map_err(disk("write", &self.path))?
+    }
+
     fn change(&self, edit: impl FnOnce(&mut Content) -> Result<(), Error>) -> Result<(), Error> {
-        let mut content = self.lock();
-        let mut next = content.clone();
+        let _one = self.changing.lock();
+        let before = self.lock().clone();
+        let mut next = before.clone();
         edit(&mut next)?;
-        if next != *content {
+        if next != before {
             save(&self.env, &self.path, &next)?;
-            *content = next;
         }
+        let mut content = self.lock();
+        *content = next;
         let formed = content.cluster_id.filter(|_| content.promised_to.is_none());
         self.cluster
             .send_if_modified(|cluster| std::mem::replace(cluster, formed) != formed);

@@ -28,8 +28,7 @@ async fn watch(reloader: Reloader, mut changes: Changes) {
         let read = tokio::task::spawn_blocking(move || fingerprint(&reader)).await;
         if read.is_ok_and(|fingerprint| changes.is_due(fingerprint)) {
             tracing::info!(target: "agent", "Configuration files or TLS files have changed");
-            // The error is already logged. The next change is tried again.
-            let _ = reloader.reload();
+            reloader.reload_in_background().await;
         }
     }
 }

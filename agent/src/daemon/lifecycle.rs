@@ -58,10 +58,7 @@ pub(super) async fn run_until_exit(
                 // During a leave, the end of the node is expected and not a failure.
                 break leave(node, signals, reloader, leave_time_max).await;
             }
-            Action::Reload => {
-                // The error is already logged. The agent keeps its configuration.
-                let _ = reloader.reload();
-            }
+            Action::Reload => reloader.reload_in_background().await,
             Action::Stop => {
                 service_manager.stopping();
                 node.stop().await;

@@ -131,6 +131,12 @@ impl Reloader {
         result
     }
 
+    /// As [`Reloader::reload`], on another thread, because it reads files. An error is only logged.
+    pub(super) async fn reload_in_background(&self) {
+        let reloader = self.clone();
+        let _ = tokio::task::spawn_blocking(move || reloader.reload().is_ok()).await;
+    }
+
     fn load_and_apply(&self) -> Result<(), Error> {
         let Inner {
             flags,

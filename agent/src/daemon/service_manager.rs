@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::process_group::NOTIFY_SOCKET;
+use crate::process_group::{NOTIFY_SOCKET, WATCHDOG_PID, WATCHDOG_USEC};
 
 /// The variable with the path of the socket. A name that starts with `@` is in Linux's abstract namespace.
 pub(super) const SOCKET: &str = NOTIFY_SOCKET;
@@ -18,10 +18,38 @@ pub(super) const SOCKET: &str = NOTIFY_SOCKET;
 /// Longest wait for a service manager that does not read its messages.
 const SEND_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// Longest time between two messages to the watchdog, so that nearly all of its timeout is left for a pause of the process.
+const KEEP_ALIVE_INTERVAL_MAX: Duration = Duration::from_secs(10);
+
 /// The service manager. Without a socket, nobody is told anything.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ServiceManager {
     socket: Option<OsString>,
+}
+
+/// The messages that the service manager's watchdog expects (`man sd_watchdog_enabled`).
+pub(super) struct KeepAlive {
+    /// Stays open, so that a shortage of descriptors cannot cause a restart.
+    socket: UnixDatagram,
+    address: SocketAddr,
+    timeout: Duration,
+}
+
+impl KeepAlive {
+    /// Time between two messages. A few of them may get lost.
+    pub(super) fn interval(&self) -> Duration {
+        (self.timeout / 4).min(KEEP_ALIVE_INTERVAL_MAX)
+    }
+
+    /// The agent is live.
+    pub(super) fn send(&self) {
+        let _ = self.socket.send_to_addr(b"WATCHDOG=1", &self.address);
+    }
+
+    /// The agent is stuck. From version 243 on, systemd then does not wait for the timeout.
+    pub(super) fn give_up(&self) {
+        let _ = self.socket.send_to_addr(b"WATCHDOG=trigger", &self.address);
+    }
 }
 
 impl ServiceManager {
@@ -49,6 +77,31 @@ impl ServiceManager {
         self.tell("STOPPING=1");
     }
 
+    /// The messages for its watchdog, if the environment says that there is one for this process.
+    ///
+    /// # Errors
+    /// If the process is out of descriptors.
+    pub(super) fn keep_alive(
+        &self,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> io::Result<Option<KeepAlive>> {
+        let is_own = variable(WATCHDOG_PID).is_none_or(|pid| pid.parse() == Ok(std::process::id()));
+        let timeout_us = variable(WATCHDOG_USEC).and_then(|text| text.parse().ok());
+        let timeout_us = timeout_us.filter(|timeout_us| is_own && *timeout_us > 0);
+        // `tell` reports a name that is not valid.
+        let address = self.socket.as_deref().and_then(|name| address(name).ok());
+        let (Some(address), Some(timeout_us)) = (address, timeout_us) else {
+            return Ok(None);
+        };
+        let socket = UnixDatagram::unbound()?;
+        socket.set_nonblocking(true)?;
+        Ok(Some(KeepAlive {
+            socket,
+            address,
+            timeout: Duration::from_micros(timeout_us),
+        }))
+    }
+
     fn tell(&self, message: &str) {
         let Some(socket) = &self.socket else {
             return;
@@ -64,11 +117,15 @@ impl ServiceManager {
     }
 }
 
+fn address(name: &OsStr) -> io::Result<SocketAddr> {
+    match name.as_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name),
+        None => SocketAddr::from_pathname(name),
+    }
+}
+
 fn send(name: &OsStr, message: &str) -> io::Result<()> {
-    let address = match name.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
-        None => SocketAddr::from_pathname(name)?,
-    };
+    let address = address(name)?;
     let socket = UnixDatagram::unbound()?;
     socket.set_write_timeout(Some(SEND_TIME_MAX))?;
     socket.send_to_addr(message.as_bytes(), &address)?;
@@ -119,6 +176,27 @@ pub(super) mod tests {
                 time.is_some_and(|time| time.parse::<u64>().is_ok()),
                 "{messages:?}"
             );
+        }
+    }
+
+    #[test]
+    fn the_watchdog_is_answered_only_if_it_is_for_this_process() {
+        let manager = ServiceManager::at(Some("/run/notify".into()));
+        let own = std::process::id().to_string();
+        for (timeout_us, pid, interval) in [
+            (Some("8000000"), Some(own.as_str()), Some(2)),
+            (Some("300000000"), None, Some(10)),
+            (Some("8000000"), Some("0"), None),
+            (Some("0"), None, None),
+            (None, Some(own.as_str()), None),
+        ] {
+            let variable = |name: &str| match name {
+                WATCHDOG_USEC => timeout_us.map(str::to_owned),
+                _ => pid.map(str::to_owned),
+            };
+            let found = manager.keep_alive(&variable).expect("a socket");
+            let found = found.map(|keep_alive| keep_alive.interval().as_secs());
+            assert_eq!(found, interval, "{timeout_us:?} {pid:?}");
         }
     }
 

@@ -125,6 +125,7 @@ api_of_node! {
     fn coordinate(&self) -> Coordinate;
     fn meta(&self) -> BTreeMap<String, String>;
     fn not_ready(&self) -> Option<String>;
+    fn not_live(&self) -> Option<String>;
     fn servers_support(&self, tag: &str) -> bool;
     fn gauges(&self) -> Vec<Gauge>;
     fn info(&self) -> BTreeMap<String, BTreeMap<String, String>>;

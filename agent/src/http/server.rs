@@ -487,8 +487,17 @@ impl<A: Api> Server<A> {
         self.context.metrics.clone()
     }
 
-    pub(super) fn process(&self) -> &dyn Process {
-        &*self.context.process
+    pub(super) fn process(&self) -> &Arc<dyn Process> {
+        &self.context.process
+    }
+
+    /// Runs work that reads or writes files on another thread, so that a stalled disk holds up no other request.
+    pub(super) async fn wait_for_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let done = agent_raft::run_blocking(self.context.env.disk.wants_threads(), work).await;
+        done.map_err(|error| Error::internal(error.to_string()))
     }
 
     pub(super) fn shutdown(&self) -> &CancellationToken {

@@ -126,6 +126,7 @@ struct FakeNode {
     store: Mutex<Store>,
     shared: SharedStore,
     leaderless: AtomicBool,
+    stuck: AtomicBool,
     /// Whether another server still runs release 0.1.0.
     upgrading: AtomicBool,
     local: Local,
@@ -148,6 +149,7 @@ impl FakeNode {
             store: Mutex::default(),
             shared: SharedStore::new(Store::default()),
             leaderless: AtomicBool::new(false),
+            stuck: AtomicBool::new(false),
             upgrading: AtomicBool::new(false),
             local: Local::new(
                 Env::real(),

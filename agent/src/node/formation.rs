@@ -78,7 +78,10 @@ impl Formation {
         let has_state = initialized || identity.cluster().is_some();
         if initialized && let Some((cluster, _)) = identity.promise() {
             // The server stopped after the cluster was formed and before its id was stored.
-            identity.adopt(cluster).map_err(|e| e.to_string())?;
+            identity
+                .in_background(move |identity| identity.adopt(cluster))
+                .await
+                .map_err(|e| e.to_string())?;
         }
         let members = self.gossip.members();
         let decision = decide(&Situation {
@@ -163,14 +166,19 @@ impl Formation {
         let identity = self.consensus.identity();
         // The promise is stored before Raft is initialized, so that after a crash in between the cluster gets the same
         // id.
+        let own = self.node_id;
         identity
-            .promise_to(cluster, self.node_id)
+            .in_background(move |identity| identity.promise_to(cluster, own))
+            .await
             .map_err(|e| e.to_string())?;
         self.consensus
             .form(BTreeMap::from([self.own_peer()]))
             .await
             .map_err(|e| e.to_string())?;
-        identity.adopt(cluster).map_err(|e| e.to_string())?;
+        identity
+            .in_background(move |identity| identity.adopt(cluster))
+            .await
+            .map_err(|e| e.to_string())?;
         tracing::info!(target: "consul", "formed cluster {cluster}");
         Ok(())
     }
@@ -193,8 +201,10 @@ impl Formation {
             ));
         }
         let cluster = self.own_promise().unwrap_or_else(|| self.env.random.uuid());
+        let own = self.node_id;
         identity
-            .promise_to(cluster, self.node_id)
+            .in_background(move |identity| identity.promise_to(cluster, own))
+            .await
             .map_err(|e| e.to_string())?;
         let promise = Promise {
             cluster,
@@ -231,7 +241,10 @@ impl Formation {
             .form(peers)
             .await
             .map_err(|e| e.to_string())?;
-        identity.adopt(cluster).map_err(|e| e.to_string())?;
+        identity
+            .in_background(move |identity| identity.adopt(cluster))
+            .await
+            .map_err(|e| e.to_string())?;
         tracing::info!(target: "consul", "formed cluster {cluster}");
         Ok(true)
     }
@@ -274,7 +287,8 @@ impl Formation {
         });
         if let Ok(Response(Err(_))) = request.send(&self.rpc_pool, addr, PROMISE_TIMEOUT).await {
             identity
-                .release(cluster, initiator)
+                .in_background(move |identity| identity.release(cluster, initiator))
+                .await
                 .map_err(|e| e.to_string())?;
         }
         Ok(())
@@ -286,9 +300,11 @@ impl Formation {
             return Ok(());
         };
         // First on this server's disk: no other server may be released while this one could still form the cluster.
+        let own = self.node_id;
         self.consensus
             .identity()
-            .release(cluster, self.node_id)
+            .in_background(move |identity| identity.release(cluster, own))
+            .await
             .map_err(|e| e.to_string())?;
         let expect = match self.config.bootstrap {
             Bootstrap::Expect(n) => n.get(),

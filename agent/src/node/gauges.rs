@@ -14,9 +14,18 @@ impl Node {
         let members = self.members();
         let alive = members.iter().filter(|m| m.status == Status::Alive);
         let (servers, clients): (Vec<_>, Vec<_>) = alive.partition(|m| server_addr(m).is_some());
+        let stall = self.inner.env.disk.activity().stall();
         let mut gauges = vec![
             ("members.servers", servers.len() as f64),
             ("members.clients", clients.len() as f64),
+            (
+                "agent.disk.stalled_seconds",
+                stall.map_or(0.0, |call| call.age.as_secs() as f64),
+            ),
+            (
+                "agent.stuck",
+                f64::from(u8::from(self.not_live().is_some())),
+            ),
         ];
         let alarms = self.alarms();
         gauges.extend(AlarmKind::ALL.map(|kind| {

@@ -123,6 +123,13 @@ impl Node {
         if consensus.has_active_leader() {
             return None;
         }
+        if let Some(call) = self.env().disk.activity().stall() {
+            return Some(Obstacle {
+                what: format!("The disk of this server is stalled: {call}."),
+                remedy: "Check the disk or the storage system; the server continues when it responds.",
+                kind: ObstacleKind::Local,
+            });
+        }
         let (ineligible, blocked) = (consensus.ineligible(), consensus.blocked_servers());
         obstacle(&consensus.status(), &self.members(), ineligible, &blocked)
     }
@@ -138,7 +145,8 @@ impl Node {
             sleep(CHECK_INTERVAL).await;
             let has_leader = server.consensus.has_active_leader();
             if has_leader && !had_leader {
-                self.withdraw_recovery();
+                let (node, threads) = (self.clone(), self.env().disk.wants_threads());
+                let _ = agent_raft::run_blocking(threads, move || node.withdraw_recovery()).await;
             }
             had_leader = has_leader;
             let now = Instant::now();

@@ -12,6 +12,7 @@ use crate::leader::{SUPPORTS_HISTORY, all_servers_support};
 use crate::rpc::ServerStatus;
 use crate::tls::expiry::CertificateFile;
 use agent_client::tls::pem::Validity;
+use agent_env::PendingCall;
 use agent_gossip::Member;
 use agent_state::{Answer, CaRoot, HistoryEntry, Query};
 use agent_types::alarm::Alarm;
@@ -51,6 +52,10 @@ pub struct ClusterObservations {
     pub automatic_certificate: Option<Validity>,
     /// Why this server has no room on its disk, if it has none.
     pub disk_full: Option<String>,
+    /// The call that this agent's disk does not complete, if it is stalled.
+    pub disk_stall: Option<PendingCall>,
+    /// What this agent's watchdog has found stuck.
+    pub stuck: Option<String>,
     /// This agent's alarms.
     pub alarms: Vec<(Alarm, Cause)>,
     /// Why this server has no leader, if it knows.
@@ -110,6 +115,8 @@ impl Node {
                 .is_secondary()
                 .then(|| config.primary_datacenter.clone());
             observations.owner = crate::pod::of_process();
+            observations.disk_stall = node.env().disk.activity().stall();
+            observations.stuck = node.not_live();
             observations.alarms = node.alarms_with_causes();
             observations.obstacle = node.leadership_obstacle();
             let tls = node.tls();

@@ -177,6 +177,7 @@ pub(super) async fn start_speaking(
             forwarded: super::route::ForwardedReads::default(),
             leaves: crate::ca::LeafCache::default(),
             certificate_error: arc_swap::ArcSwapOption::default(),
+            stuck: arc_swap::ArcSwapOption::default(),
             server,
             leader_hint: std::sync::Mutex::default(),
             phase,

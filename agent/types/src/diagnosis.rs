@@ -35,6 +35,10 @@ pub enum Kind {
     QuorumLost,
     /// This server lacks disk space, file descriptors, memory or threads.
     Shortage,
+    /// The disk of this agent does not respond.
+    DiskStalled,
+    /// A part of this agent makes no progress, although its disk responds.
+    Stuck,
     /// Two servers have committed different entries.
     DivergedHistory,
     /// The state of a server differs from that of the others.
@@ -77,6 +81,8 @@ impl Kind {
         !matches!(
             self,
             Self::Shortage
+                | Self::DiskStalled
+                | Self::Stuck
                 | Self::DuplicateIdentity
                 | Self::ForeignCluster
                 | Self::MeshRootExpiry

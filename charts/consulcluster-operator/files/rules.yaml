@@ -70,6 +70,18 @@ groups:
         annotations:
           summary: 'An agent of another cluster keeps contacting {{ $labels.namespace }}/{{ $labels.cluster }}'
           description: It is rejected. Correct its retry_join. The alarms section of `agent info` has its address.
+      - alert: ConsulDiskStalled
+        expr: consul_agent_disk_stalled_seconds > 10
+        labels: { severity: critical }
+        annotations:
+          summary: 'The disk of {{ $labels.pod }} in {{ $labels.namespace }}/{{ $labels.cluster }} has not responded for {{ $value | humanizeDuration }}'
+          description: A server cannot store writes or votes meanwhile. Check the volume and its storage system. The agent continues when the disk does; a restart does not help.
+      - alert: ConsulAgentStuck
+        expr: consul_agent_stuck > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.pod }} in {{ $labels.namespace }}/{{ $labels.cluster }} makes no progress, although its disk responds'
+          description: Its liveness probe fails, and restarts it. Its log says what is stuck; report that as a bug.
       - alert: ConsulNoFaultTolerance
         expr: consul_autopilot_failure_tolerance == 0 and on (namespace, cluster) operator_cluster_servers > 1
         for: 10m

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::load::{Load, Loads, WINDOW};
-use super::{Pooled, ROLE, Role, RuntimeThread};
+use super::{EventLoop, Pooled, ROLE, Role, RuntimeThread};
 
 /// Polls of connections between two readings of the clock.
 const POLLS_PER_MEASUREMENT: u8 = 8;
@@ -89,6 +89,13 @@ impl RequestThreads {
             started.last().map(RuntimeThread::handle)
         };
         self.handles.get(index)?.get_or_init(start).as_ref()
+    }
+
+    /// The threads beside the main one; none while another one is being started.
+    pub(super) fn started(&self) -> Vec<EventLoop> {
+        let started = self.started.try_lock();
+        let threads = started.iter().flat_map(|threads| threads.iter().flatten());
+        threads.map(RuntimeThread::event_loop).collect()
     }
 
     /// Records the load of the calling thread if its window is over. Returns the number of threads in use.

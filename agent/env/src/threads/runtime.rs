@@ -9,7 +9,7 @@ use rustix::process::{getpid, getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
-use super::{MAIN_RUNTIME, ROLE, Role};
+use super::{MAIN_RUNTIME, ROLE, Role, ThreadId};
 
 /// Time after which an idle thread of a blocking pool ends.
 const THREAD_IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
@@ -25,10 +25,16 @@ const THREADS_NEEDED: usize = 2;
 /// # Errors
 /// If the process can have no more threads or descriptors.
 pub fn main_runtime() -> io::Result<Runtime> {
+    runtime_of("main")
+}
+
+/// The threads of its blocking pool are named after the thread that runs it.
+fn runtime_of(thread_name: &str) -> io::Result<Runtime> {
     // When tokio cannot start a thread for blocking work, it queues the work if the pool has another one, and else panics.
     check_threads()?;
     let runtime = Builder::new_current_thread()
         .enable_all()
+        .thread_name(format!("{thread_name}-blocking"))
         .thread_keep_alive(THREAD_IDLE_TIME_MAX)
         .build()?;
     runtime.spawn_blocking(|| ());
@@ -55,9 +61,20 @@ fn check_threads() -> io::Result<()> {
     })
 }
 
+/// A runtime, and the thread that runs it.
+#[derive(Debug, Clone)]
+pub struct EventLoop {
+    /// What the thread is for. The names of the threads that work for it begin with this.
+    pub name: &'static str,
+    /// The thread.
+    pub thread: ThreadId,
+    /// The runtime.
+    pub handle: Handle,
+}
+
 /// A thread with a runtime of its own. It ends on drop.
 pub struct RuntimeThread {
-    handle: Handle,
+    event_loop: EventLoop,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -87,11 +104,15 @@ impl RuntimeThread {
         let (created, has_created) = mpsc::channel();
         // The runtime is created here, because the caller may be a task, in which none can be dropped.
         let run = move || {
-            let runtime = match main_runtime() {
+            let runtime = match runtime_of(name) {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(created.send(Err(error))),
             };
-            drop(created.send(Ok(runtime.handle().clone())));
+            drop(created.send(Ok(EventLoop {
+                name,
+                thread: ThreadId::current(),
+                handle: runtime.handle().clone(),
+            })));
             ROLE.set(Some(role));
             match role {
                 Role::Raft => raise_priority(),
@@ -110,7 +131,7 @@ impl RuntimeThread {
         };
         let thread = std::thread::Builder::new().name(name.into()).spawn(run)?;
         Ok(Self {
-            handle: has_created.recv().map_err(io::Error::other)??,
+            event_loop: has_created.recv().map_err(io::Error::other)??,
             stop: Some(stop),
             thread: Some(thread),
         })
@@ -118,7 +139,12 @@ impl RuntimeThread {
 
     /// Its runtime.
     pub fn handle(&self) -> Handle {
-        self.handle.clone()
+        self.event_loop.handle.clone()
+    }
+
+    /// Its runtime and thread.
+    pub fn event_loop(&self) -> EventLoop {
+        self.event_loop.clone()
     }
 }
 

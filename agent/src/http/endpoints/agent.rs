@@ -1,6 +1,7 @@
 //! `/v1/agent/`
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::StreamExt as _;
@@ -186,9 +187,13 @@ pub(crate) async fn force_leave<A: Api>(
 }
 
 /// `PUT /v1/agent/reload`: reloads the configuration files.
-pub(crate) fn reload<A: Api>(server: &Server<A>) -> Result<Response, Error> {
-    let reloaded = server.process().reload();
-    reloaded.map_err(|error| Error::internal(error.to_string()))?;
+pub(crate) async fn reload<A: Api>(server: &Server<A>) -> Result<Response, Error> {
+    let process = Arc::clone(server.process());
+    let reload = move || process.reload().map_err(|error| error.to_string());
+    server
+        .wait_for_disk(reload)
+        .await?
+        .map_err(Error::internal)?;
     Ok(empty(StatusCode::OK))
 }
 
@@ -252,7 +257,7 @@ pub(crate) fn ready<A: Api>(server: &Server<A>) -> Response {
     }
 }
 
-/// `GET /v1/agent/version`.
+/// `GET /v1/agent/version`, which is also the liveness probe: 503 with the reason if the agent is stuck.
 pub(crate) fn version<A: Api>(server: &Server<A>, request: &Request) -> Response {
     #[derive(Serialize)]
     struct Version<'a> {
@@ -264,6 +269,9 @@ pub(crate) fn version<A: Api>(server: &Server<A>, request: &Request) -> Response
         version: &'a str,
         #[serde(rename = "FIPS")]
         fips: &'a str,
+    }
+    if let Some(why) = server.api().not_live() {
+        return crate::http::response::text(StatusCode::SERVICE_UNAVAILABLE, why);
     }
     let settings = server.settings();
     let version = Version {

@@ -35,7 +35,10 @@ pub(crate) async fn set_agent_token<A: Api>(
     let of = of.ok_or_else(|| Error::not_found(format!("Token {name:?} is unknown")))?;
     let body = request.json_body(server.settings()).await?;
     let Body { token } = json::decode_strict(&body, &[])?;
-    server.api().set_token(of, &token)?;
+    let api = server.api().as_agent();
+    server
+        .wait_for_disk(move || api.set_token(of, &token))
+        .await??;
     tracing::info!(target: "agent", "Updated agent's ACL token: token={name}");
     Ok(empty(StatusCode::OK))
 }

@@ -72,7 +72,7 @@ impl<A: Api> Server<A> {
             Agent::Join => boxed!(agent::join(self, &request, rest).await),
             Agent::Leave => boxed!(agent::leave(self).await),
             Agent::ForceLeave => boxed!(agent::force_leave(self, &request, rest).await),
-            Agent::Reload => boxed!(agent::reload(self)),
+            Agent::Reload => boxed!(agent::reload(self).await),
             Agent::Metrics => boxed!(Ok(agent::metrics(self, &request))),
             Agent::Host => boxed!(Ok(agent::host(self, &request))),
             Agent::Version => boxed!(Ok(agent::version(self, &request))),

@@ -286,3 +286,13 @@ async fn an_agent_that_is_not_ready_gives_a_reason() {
         .await
         .is(503, "No cluster leader");
 }
+
+#[tokio::test]
+async fn liveness_fails_when_the_agent_is_stuck_and_not_without_a_leader() {
+    let bench = TestServer::new();
+    bench.fake.leaderless.store(true, Ordering::SeqCst);
+    assert_eq!(bench.get("/v1/agent/version").await.status, 200);
+    bench.fake.stuck.store(true, Ordering::SeqCst);
+    let response = bench.get("/v1/agent/version").await;
+    response.is(503, "no progress in Raft");
+}

@@ -341,6 +341,11 @@ impl Api for Arc<FakeNode> {
         BTreeMap::from([("rack".into(), "1".into())])
     }
 
+    fn not_live(&self) -> Option<String> {
+        let is_stuck = self.stuck.load(Ordering::SeqCst);
+        is_stuck.then(|| "no progress in Raft".to_owned())
+    }
+
     fn not_ready(&self) -> Option<String> {
         self.led().err().map(|error| error.to_string())
     }

@@ -132,7 +132,7 @@ impl Node {
             Request::Promise(promise) => {
                 Box::pin(async move { Response(self.promise(server, &promise).await) })
             }
-            Request::Release(promise) => at_once(server.release(promise)),
+            Request::Release(promise) => server.release(promise).map(Response).boxed(),
             Request::Confirm(promise) => at_once(server.confirm(promise)),
         }
     }
@@ -149,11 +149,11 @@ impl Node {
         if server.consensus.is_initialized().await? {
             return refuse("this server has raft data".to_owned());
         }
-        match server
-            .consensus
-            .identity()
-            .promise_to(promise.cluster, promise.initiator)
-        {
+        let (cluster, initiator) = (promise.cluster, promise.initiator);
+        let identity = server.consensus.identity();
+        let promised =
+            identity.in_background(move |identity| identity.promise_to(cluster, initiator));
+        match promised.await {
             Ok(()) => Ok(Answer::Done),
             Err(error) => refuse(error.to_string()),
         }
@@ -161,10 +161,12 @@ impl Node {
 }
 
 impl Server {
-    fn release(&self, promise: rpc::Promise) -> Result<Answer, Error> {
+    async fn release(&self, promise: rpc::Promise) -> Result<Answer, Error> {
         let identity = self.consensus.identity();
-        let released = identity.release(promise.cluster, promise.initiator);
+        let released = identity
+            .in_background(move |identity| identity.release(promise.cluster, promise.initiator));
         released
+            .await
             .map(|()| Answer::Done)
             .map_err(|e| Error::Refused(e.to_string()))
     }

@@ -3,6 +3,7 @@
 //! `docs/status.md` lists the problems, and `tests/processes/diagnosis.rs` follows each remedy.
 
 mod alarms;
+mod local;
 mod outage;
 mod servers;
 
@@ -32,8 +33,11 @@ pub(super) fn problems(
             .as_deref()
             .map(|why| shortage(&observed.node, why)),
     );
+    found.extend(local::problems(observed));
     found.extend(alarms::problems(observed));
     match &observed.health {
+        // Any other explanation would be a guess.
+        None if local::explains_missing_leader(observed) => {}
         None => found.push(outage::problem(observed, servers)),
         // The remedies of these need a leader, or would take another server away.
         Some(health) => {

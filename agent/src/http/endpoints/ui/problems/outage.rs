@@ -146,7 +146,7 @@ pub(super) fn problem(observed: &ClusterObservations, servers: &[ServerHealth]) 
                 "No cluster leader: an election is under way, with {up} of {all} voters alive."
             ),
             Step::manual(
-                "Wait a few seconds. If this lasts, run `agent status` on each server: one may have a full disk, or be behind a firewall.",
+                "Wait a few seconds. If this lasts, run `agent status` on each server: it reports a disk that is full or stalled, and a server port that others cannot reach.",
             ),
         ),
     };

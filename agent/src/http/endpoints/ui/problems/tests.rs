@@ -181,6 +181,32 @@ fn each_problem_has_a_remedy() {
 }
 
 #[test]
+fn a_stalled_disk_or_a_stuck_agent_is_the_only_explanation_of_a_missing_leader() {
+    let stall = agent_env::PendingCall {
+        operation: "sync",
+        directory: std::path::Path::new("/data/raft").into(),
+        age: std::time::Duration::from_secs(7),
+    };
+    let stuck = "no progress in Raft".to_owned();
+    for (disk_stall, stuck, what) in [
+        (
+            Some(stall),
+            None,
+            "sync in /data/raft has not returned for 7 s",
+        ),
+        (None, Some(stuck), "s1 is stuck: no progress in Raft."),
+    ] {
+        let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+        (cluster.observed.disk_stall, cluster.observed.stuck) = (disk_stall, stuck);
+        let [problem] = &cluster.problems()[..] else {
+            panic!("{:?}", cluster.problems());
+        };
+        assert!(problem.what.contains(what), "{problem:?}");
+        assert_eq!(problem.severity, Severity::Critical);
+    }
+}
+
+#[test]
 fn a_recovery_continues_with_the_highest_term_then_index_then_first_name() {
     for (ends, wanted) in [
         ([(2, 900), (3, 10), (2, 950)], "s2"),

@@ -1,0 +1,223 @@
+//! The watchdog: a thread that waits for no other, and ends the process or has it restarted when nothing else would.
+//!
+//! It probes the parts of the agent, reports a stalled disk, answers systemd's watchdog and enforces the deadline of a stop.
+
+use std::io;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use tokio::time::{Instant, sleep};
+
+use super::exit_deadline::{ExitDeadline, STOP_TIME_MAX, time_limit};
+use super::reload::Reloader;
+use super::service_manager::KeepAlive;
+use super::signals::{self, Action, Signal, decide};
+use crate::log::Log;
+use crate::node::{Node, Phase};
+use agent_env::{Disk, EventLoop};
+
+mod probes;
+mod stall_log;
+mod verdict;
+
+use probes::Probes;
+use stall_log::StallLog;
+use verdict::{History, INTERVAL, Observation, Part};
+
+/// Handle of the watchdog. Dropping it starts the deadline of a stop; the thread ends with the process.
+pub(super) struct Watchdog(Arc<Shared>);
+
+/// A running agent.
+pub(super) struct Agent {
+    pub(super) node: Node,
+    /// The Raft thread of a server.
+    pub(super) raft: Option<EventLoop>,
+    pub(super) reloader: Reloader,
+}
+
+struct Shared {
+    /// `None` during the start, which may take any time, and at the end.
+    agent: ArcSwapOption<Agent>,
+    deadline: ExitDeadline,
+    disk: Arc<dyn Disk>,
+    log: Log,
+    keep_alive: Option<KeepAlive>,
+}
+
+impl Watchdog {
+    /// Starts the thread.
+    ///
+    /// # Errors
+    /// If the process can have no more threads or descriptors.
+    pub(super) fn start(
+        disk: Arc<dyn Disk>,
+        log: Log,
+        keep_alive: Option<KeepAlive>,
+    ) -> io::Result<Self> {
+        let shared = Arc::new(Shared {
+            agent: ArcSwapOption::empty(),
+            deadline: ExitDeadline::default(),
+            disk,
+            log,
+            keep_alive,
+        });
+        let (started, has_started) = mpsc::channel();
+        let own = Arc::clone(&shared);
+        let run = move || {
+            if let Err(error) = own.run(|| drop(started.send(Ok(())))) {
+                drop(started.send(Err(error)));
+            }
+        };
+        let thread = std::thread::Builder::new().name("watchdog".to_owned());
+        thread.spawn(run)?;
+        has_started.recv().map_err(io::Error::other)??;
+        Ok(Self(shared))
+    }
+
+    /// Probes the agent from now on.
+    pub(super) fn supervise(&self, agent: Agent) {
+        self.0.agent.store(Some(Arc::new(agent)));
+    }
+
+    /// The node has ended: if closing the rest takes too long, the process exits with `code`.
+    pub(super) fn expect_exit(&self, code: u8) {
+        self.0.deadline.set_code(code);
+        self.0.deadline.limit_to(STOP_TIME_MAX);
+    }
+}
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        self.0.agent.store(None);
+        self.0.deadline.limit_to(STOP_TIME_MAX);
+    }
+}
+
+impl Shared {
+    /// Returns only if it cannot start.
+    fn run(&self, started: impl FnOnce()) -> io::Result<()> {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build()?.block_on(async {
+            let signals = signals::listen()?;
+            started();
+            let others = async {
+                tokio::join!(self.observe(), self.keep_alive(), self.limit_stops(signals));
+            };
+            let exit = async { self.exit(self.deadline.passed().await) };
+            tokio::join!(others, exit);
+            Ok(())
+        })
+    }
+
+    async fn observe(&self) {
+        let (mut probes, mut history) = (Probes::default(), History::default());
+        let mut stalls = StallLog::default();
+        loop {
+            let before = Instant::now();
+            sleep(INTERVAL).await;
+            let (elapsed, disk) = (before.elapsed(), self.disk.activity());
+            // After the process was frozen, a call that was in progress only seems old.
+            if elapsed <= 2 * INTERVAL {
+                stalls.observe(disk.clone().stall().as_ref());
+            }
+            let Some(agent) = self.agent.load_full() else {
+                continue;
+            };
+            self.limit_phase(&agent);
+            let silent = probes.silent();
+            let threads = (!silent.is_empty()).then(agent_env::thread_states);
+            // Not before: a thread that a probe has just woken looks busy.
+            probes.renew(&agent.node, agent.raft.as_ref());
+            let stuck = history.observe(Observation {
+                elapsed,
+                silent,
+                disk,
+                threads: threads.and_then(Result::ok).unwrap_or_default(),
+            });
+            self.report(&agent.node, &stuck);
+        }
+    }
+
+    fn report(&self, node: &Node, stuck: &[Part]) {
+        let names: Vec<String> = stuck.iter().map(Part::to_string).collect();
+        let what = (!names.is_empty()).then(|| {
+            format!(
+                "no progress in {}, although the disk responds",
+                names.join(", ")
+            )
+        });
+        if what == node.not_live() {
+            return;
+        }
+        node.set_not_live(what.clone());
+        let Some(what) = what else {
+            return tracing::warn!(target: "agent", "The agent makes progress again");
+        };
+        tracing::error!(
+            target: "agent",
+            "The agent is stuck: {what}. Its liveness probe fails. Restart it, and report this bug with its log"
+        );
+        if let Some(keep_alive) = &self.keep_alive {
+            self.log.flush();
+            keep_alive.give_up();
+        }
+    }
+
+    /// Tells systemd that the agent is live, also while it starts, reloads and stops.
+    async fn keep_alive(&self) {
+        let Some(keep_alive) = &self.keep_alive else {
+            return;
+        };
+        loop {
+            let agent = self.agent.load_full();
+            if agent.is_none_or(|agent| agent.node.not_live().is_none()) {
+                keep_alive.send();
+            }
+            sleep(keep_alive.interval()).await;
+        }
+    }
+
+    /// Sets the deadline for each signal that ends the process. The main thread gets them too, but may be blocked.
+    async fn limit_stops(&self, mut signals: tokio::sync::mpsc::Receiver<Signal>) {
+        let mut is_leaving = false;
+        while let Some(signal) = signals.recv().await {
+            let limit = match self.agent.load_full() {
+                Some(agent) => {
+                    let config = agent.reloader.current();
+                    let action = decide(signal, is_leaving, &config);
+                    is_leaving |= action == Action::GracefulLeave;
+                    time_limit(action, &config)
+                }
+                None => (signal != Signal::Hangup).then_some(STOP_TIME_MAX),
+            };
+            self.limit_to(limit);
+        }
+    }
+
+    /// Sets the deadline for an end without a signal: a leave that was requested over HTTP, or a failure.
+    fn limit_phase(&self, agent: &Agent) {
+        let action = match *agent.node.phase().borrow() {
+            Phase::Running => return,
+            Phase::Leaving => Action::GracefulLeave,
+            Phase::Left | Phase::Failed(_) => Action::Stop,
+        };
+        self.limit_to(time_limit(action, &agent.reloader.current()));
+    }
+
+    fn limit_to(&self, limit: Option<Duration>) {
+        if let Some(limit) = limit {
+            self.deadline.limit_to(limit);
+        }
+    }
+
+    /// Ends the process as a crash would, which loses nothing that was acknowledged.
+    fn exit(&self, code: u8) {
+        let stall = self.disk.activity().stall();
+        let why = stall.map(|call| format!(", because the disk is stalled: {call}"));
+        let why = why.unwrap_or_default();
+        tracing::error!(target: "agent", code, "The agent did not stop in time{why}. Exiting now");
+        self.log.flush();
+        std::process::exit(code.into());
+    }
+}

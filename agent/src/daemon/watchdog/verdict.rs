@@ -1,0 +1,246 @@
+//! Decides which parts of an agent are stuck. Pure.
+//!
+//! A late response proves nothing: the part may wait for the disk, for a core, or for work that takes long. So only the
+//! time counts in which the kernel shows that none of these is the reason.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use crate::node::VitalTask;
+use agent_env::{DiskActivity, RunState, ThreadId, ThreadState};
+
+/// Time between two observations.
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time without a response after which a part that sleeps is stuck: far above every timeout that it waits for.
+const SLEEP_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// CPU time without a response after which a thread is in an endless loop. Its longest tasks take about a second.
+const CPU_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// Time after its last error for which a shortage lasts. Whoever waits for one to end tries again every second.
+const SHORTAGE_TIME: Duration = Duration::from_secs(5);
+
+/// The threads of the process.
+pub(super) type ThreadStates = BTreeMap<ThreadId, ThreadState>;
+
+/// Something that is probed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Part {
+    /// The task; `None` for the event loop of the thread itself.
+    pub(super) task: Option<VitalTask>,
+    pub(super) thread: ThreadId,
+    /// Also the beginning of the names of threads that work for this one.
+    pub(super) thread_name: &'static str,
+}
+
+/// The state of the process at one moment.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Observation {
+    /// Time since the previous observation.
+    pub(super) elapsed: Duration,
+    /// The parts that have not responded since then.
+    pub(super) silent: Vec<Part>,
+    pub(super) disk: DiskActivity,
+    /// Empty if no part is silent, or the kernel does not tell.
+    pub(super) threads: ThreadStates,
+}
+
+/// What earlier observations have shown.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    silences: BTreeMap<Part, Silence>,
+    threads: ThreadStates,
+}
+
+/// The times that count against a part, since its last response.
+#[derive(Debug, Clone, Copy, Default)]
+struct Silence {
+    asleep: Duration,
+    on_cpu: Duration,
+}
+
+impl History {
+    /// Adds an observation, and returns the parts that are stuck.
+    pub(super) fn observe(&mut self, now: Observation) -> Vec<Part> {
+        self.silences.retain(|part, _| now.silent.contains(part));
+        // An observation that is late shows that the whole process was frozen, or starved of CPU.
+        if now.elapsed <= 2 * INTERVAL && !self.waits_for_disk(&now) {
+            for part in &now.silent {
+                let added = self.silence(part, &now);
+                let silence = self.silences.entry(*part).or_default();
+                silence.asleep += added.asleep;
+                silence.on_cpu += added.on_cpu;
+            }
+        }
+        self.threads = now.threads;
+        let stuck = self.silences.iter().filter(|(_, silence)| {
+            silence.asleep >= SLEEP_TIME_MAX || silence.on_cpu >= CPU_TIME_MAX
+        });
+        stuck.map(|(part, _)| *part).collect()
+    }
+
+    /// Whether any thread waits for a device. Every part may be waiting for that thread.
+    fn waits_for_disk(&self, now: &Observation) -> bool {
+        let mut threads = now.threads.iter();
+        let oldest_call = now.disk.oldest_call.as_ref();
+        oldest_call.is_some_and(|call| call.age >= INTERVAL)
+            || threads.any(|(id, thread)| {
+                thread.state == RunState::Blocked && self.cpu_used(*id, thread).is_zero()
+            })
+    }
+
+    /// What the time since the previous observation counts against a silent part.
+    fn silence(&self, part: &Part, now: &Observation) -> Silence {
+        let Some(own) = now.threads.get(&part.thread) else {
+            return Silence::default();
+        };
+        let is_asleep = |(id, thread): (&ThreadId, &ThreadState)| {
+            thread.state == RunState::Sleeping && self.cpu_used(*id, thread) < now.elapsed / 2
+        };
+        let asleep = Silence {
+            asleep: now.elapsed,
+            ..Silence::default()
+        };
+        let has_shortage = now.disk.since_shortage.is_some_and(|t| t < SHORTAGE_TIME);
+        let threads = now.threads.iter();
+        let mut workers = threads.filter(|(_, thread)| thread.name.starts_with(part.thread_name));
+        match part.task {
+            None if is_asleep((&part.thread, own)) => asleep,
+            None => Silence {
+                on_cpu: self.cpu_used(part.thread, own),
+                ..Silence::default()
+            },
+            Some(VitalTask::Raft | VitalTask::StateMachine) if has_shortage => Silence::default(),
+            Some(_) if workers.all(is_asleep) => asleep,
+            Some(_) => Silence::default(),
+        }
+    }
+
+    /// The CPU time of a thread since the previous observation; zero if that did not include it.
+    fn cpu_used(&self, id: ThreadId, thread: &ThreadState) -> Duration {
+        let before = self.threads.get(&id).unwrap_or(thread);
+        thread.cpu_time.saturating_sub(before.cpu_time)
+    }
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.task {
+            Some(VitalTask::Raft) => f.write_str("Raft"),
+            Some(VitalTask::StateMachine) => f.write_str("the state machine"),
+            Some(VitalTask::Gossip) => f.write_str("gossip"),
+            None => write!(f, "the {} thread {}", self.thread_name, self.thread.0),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use RunState::{Blocked, Runnable, Sleeping};
+    use agent_env::PendingCall;
+
+    const THREAD: Part = Part {
+        task: None,
+        thread: ThreadId(1),
+        thread_name: "raft",
+    };
+    const RAFT: Part = Part {
+        task: Some(VitalTask::Raft),
+        ..THREAD
+    };
+
+    /// Changes the observation of a second, in which all threads sleep.
+    type Change = fn(&mut Observation, u32);
+
+    /// The second in which a silent part is found stuck, within an hour.
+    fn stuck_after(part: Part, change: Change) -> Option<u32> {
+        let mut history = History::default();
+        (1..=3600).find(|second| {
+            !history
+                .observe(observation(part, change, *second))
+                .is_empty()
+        })
+    }
+
+    fn observation(part: Part, change: Change, second: u32) -> Observation {
+        let mut now = Observation {
+            elapsed: INTERVAL,
+            silent: vec![part],
+            ..Observation::default()
+        };
+        for id in 1..=3 {
+            set(&mut now, id, Sleeping, Duration::ZERO);
+        }
+        change(&mut now, second);
+        now
+    }
+
+    fn set(now: &mut Observation, id: u8, state: RunState, cpu_time: Duration) {
+        let name = ["raft", "raft-blocking", "requests"][usize::from(id) - 1].to_owned();
+        let thread = ThreadState {
+            name,
+            state,
+            cpu_time,
+        };
+        now.threads.insert(ThreadId(id.into()), thread);
+    }
+
+    fn stall(now: &mut Observation, second: u32) {
+        now.disk.oldest_call = Some(PendingCall {
+            operation: "sync",
+            directory: Path::new("/data").into(),
+            age: INTERVAL * second,
+        });
+    }
+
+    #[test]
+    fn silence_with_another_reason_is_never_a_verdict() {
+        #[rustfmt::skip]
+        let reasons: [(&str, &[Part], Change); 10] = [
+            ("stalled disk", &[RAFT, THREAD], stall),
+            ("stall of another file", &[RAFT, THREAD], |now, _| set(now, 3, Blocked, Duration::ZERO)),
+            ("slow disk", &[RAFT], |now, s| set(now, 2, Blocked, INTERVAL * s / 50)),
+            ("frozen process", &[RAFT, THREAD], |now, _| now.elapsed = INTERVAL * 600),
+            ("no core", &[RAFT, THREAD], |now, _| set(now, 1, Runnable, Duration::ZERO)),
+            ("no /proc", &[RAFT, THREAD], |now, _| now.threads.clear()),
+            ("rare responses", &[RAFT, THREAD], |now, s| now.silent.retain(|_| s % 30 != 0)),
+            ("full disk", &[RAFT], |now, _| now.disk.since_shortage = Some(INTERVAL)),
+            ("large restore", &[RAFT], |now, s| set(now, 2, Runnable, INTERVAL * s)),
+            ("many entries to apply", &[RAFT], |now, s| set(now, 1, Sleeping, INTERVAL * s)),
+        ];
+        for (reason, parts, change) in reasons {
+            for part in parts {
+                assert_eq!(stuck_after(*part, change), None, "{reason}: {part}");
+            }
+        }
+    }
+
+    #[test]
+    fn silence_without_another_reason_is_a_verdict() {
+        #[rustfmt::skip]
+        let faults: [(&str, Part, Change, u32); 6] = [
+            ("deadlock of tasks", RAFT, |_, _| {}, 30),
+            ("deadlock of threads", THREAD, |_, _| {}, 30),
+            ("while requests keep a thread busy", RAFT, |now, s| set(now, 3, Runnable, INTERVAL * s), 30),
+            ("after a stall", RAFT, |now, s| if s <= 100 { stall(now, s) }, 130),
+            ("after a shortage", RAFT, |now, s| now.disk.since_shortage = Some(INTERVAL * s), 34),
+            ("endless loop", THREAD, |now, s| set(now, 1, Runnable, INTERVAL * s), 121),
+        ];
+        for (fault, part, change, second) in faults {
+            assert_eq!(stuck_after(part, change), Some(second), "{fault}");
+        }
+    }
+
+    #[test]
+    fn a_response_ends_the_verdict() {
+        let mut history = History::default();
+        let verdicts = (1..=40).map(|second| history.observe(observation(RAFT, |_, _| {}, second)));
+        assert_eq!(verdicts.last(), Some(vec![RAFT]));
+        assert_eq!(history.observe(Observation::default()), []);
+    }
+}
