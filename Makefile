@@ -3,7 +3,8 @@
 # make test-local  all of them but the next
 # make test-kube   the end-to-end tests, on a Kubernetes of their own (kind where there is Docker, else tests/kube/bare)
 # make test-all    `make lint test`, and what repeats or varies: ignored tests, more seeds, three nodes, `cargo doc`
-# make soak     repeats what is random: simulated clusters (SEEDS=1000), faults on real processes (ROUNDS=50), old bugs put back
+# make soak     repeats what is random: simulated clusters (SEEDS=1000), faults on real processes (ROUNDS=50 short ones,
+#               LONG_ROUNDS=10 of a minute), old bugs put back
 # make soak SEED=N  runs the simulated clusters of one seed again
 # make old-bugs    a part of it: puts old bugs back and checks that the simulation finds them
 # make bench    measures this project beside etcd, and writes the table into docs/benchmarks.md; CONSUL=PATH also beside that
@@ -28,6 +29,7 @@
 CARGO ?= cargo
 SEEDS ?= 200
 ROUNDS ?= 50
+LONG_ROUNDS ?= 10
 KUBE_NODES ?= 1
 DEMO_DIR ?= target/demo
 # From the list that kustomize reads, so that `make fix` also writes those of new resources.
@@ -152,6 +154,7 @@ soak:
 ifndef SEED
 	$(CARGO) build $(PROGRAMS) $(CHECKED)
 	ROUNDS=$(ROUNDS) $(CARGO) test --workspace --locked $(CHECKED) --test chaos
+	ROUNDS=$(LONG_ROUNDS) FAULT_SECONDS=60 $(CARGO) test --workspace --locked $(CHECKED) --test chaos
 	SEEDS=$(SEEDS) $(CARGO) test --locked -p operator --test kube -- simulation a_fault_in_any_request
 	$(MAKE) --no-print-directory old-bugs
 endif

@@ -56,7 +56,7 @@ impl Clients {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         !self.stop.load(Ordering::Relaxed)
     }
 

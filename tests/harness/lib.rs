@@ -17,6 +17,7 @@ mod own_network;
 mod process;
 mod raft_rules;
 mod registers;
+mod slow_disk;
 mod small_disk;
 mod wait;
 
@@ -41,5 +42,6 @@ pub use own_network::{in_own_network, ip};
 pub use process::{Line, Process, Signal};
 pub use raft_rules::{RaftRules, Source, Violation};
 pub use registers::{Op, PendingOp, Registers, checker_self_test};
+pub use slow_disk::SlowDisk;
 pub use small_disk::SmallDisk;
 pub use wait::{DEADLINE, Random, eventually, holds, report_second_run, seed};

@@ -8,4 +8,5 @@ mod s3;
 mod shortages;
 mod snapshot_storage;
 mod snapshots;
+mod stalled_disk;
 pub(crate) mod state_check;

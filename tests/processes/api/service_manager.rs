@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
+use std::process::Command;
+use std::time::Duration;
 
 use tests::{Cluster, DEADLINE, Signal};
 
@@ -42,4 +44,64 @@ fn agent_reports_its_state_and_runs_its_watches_until_it_ends() {
     a.signal(Signal::TERM);
     assert_eq!(message(), "STOPPING=1");
     a.wait_for_exit();
+}
+
+#[test]
+fn a_stuck_agent_says_so_gives_up_to_the_watchdog_and_still_ends_on_sigterm() {
+    let mut cluster = Cluster::new();
+    let (notify, pipe) = (cluster.path("notify"), cluster.path("pipe"));
+    let socket = UnixDatagram::bind(&notify).expect("a free name");
+    socket.set_read_timeout(Some(DEADLINE)).expect("a socket");
+    let mut messages = std::iter::from_fn(|| {
+        let mut buffer = [0; 256];
+        let size = socket.recv(&mut buffer).ok()?;
+        Some(String::from_utf8_lossy(&buffer[..size]).into_owned())
+    });
+    assert!(
+        Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .expect("mkfifo runs")
+            .success()
+    );
+    // `/v1/agent/host` reads this file on a request thread. With a pipe in its place, that thread sleeps for ever.
+    let script = format!(
+        "mount --bind {} /etc/os-release && NOTIFY_SOCKET={} WATCHDOG_USEC=2000000 WATCHDOG_PID=$$ exec \"$@\"",
+        pipe.display(),
+        notify.display()
+    );
+    let a = &mut cluster["A"];
+    a.start_through(&[
+        "unshare",
+        "--map-root-user",
+        "--mount",
+        "sh",
+        "-c",
+        &script,
+        "sh",
+    ]);
+    a.start(&[
+        "-server",
+        "-bootstrap",
+        "-hcl=performance { request_threads = 1 }",
+    ]);
+    a.wait_for_leader();
+    assert!(messages.any(|message| message == "READY=1"));
+    assert_eq!(messages.next().as_deref(), Some("WATCHDOG=1"));
+
+    let asked = a
+        .http()
+        .request_within(Duration::from_secs(1), "GET", "/v1/agent/host", b"");
+    assert!(asked.is_err(), "the request thread is not stuck");
+    let start = std::time::Instant::now();
+    let last = messages.find(|message| message != "WATCHDOG=1" || start.elapsed() > DEADLINE);
+    assert_eq!(last.as_deref(), Some("WATCHDOG=trigger"));
+    let line = a.wait_for_line("The agent is stuck: no progress in the main thread");
+    assert!(!line.text.contains("Raft"), "{line:?}");
+
+    a.signal(Signal::TERM);
+    let (code, log) = a.wait_for_exit();
+    assert_eq!((code, log.count("did not stop in time")), (Some(1), 1));
+    socket.set_nonblocking(true).expect("a socket");
+    assert_eq!(messages.next(), None, "a stuck agent is not kept alive");
 }

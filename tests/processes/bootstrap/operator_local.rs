@@ -7,3 +7,4 @@ mod recovery;
 mod refusals;
 mod sequence;
 mod snapshots;
+mod stalled_disks;

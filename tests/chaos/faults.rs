@@ -1,0 +1,105 @@
+//! The faults of a round, drawn from the seed. Pure. Servers are numbered from 1.
+
+use std::time::Duration;
+
+use tests::Random;
+
+use super::SERVERS;
+
+/// Most faults that overlap.
+const FAULTS_MAX: u64 = 3;
+
+/// Longest delay of a sync on a slow disk: more than an election timeout.
+const DELAY_MAX: Duration = Duration::from_millis(700);
+
+/// What is wrong with one machine or one link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Effect {
+    /// Killed with SIGKILL.
+    Killed(usize),
+    /// Frozen with SIGSTOP.
+    Frozen(usize),
+    /// The messages of the first server do not reach the second.
+    Cut(usize, usize),
+    /// The last server's disk is full.
+    DiskFull,
+    /// Each sync takes this long.
+    DiskSlow(usize, Duration),
+    /// The disk does not respond.
+    DiskStalled(usize),
+}
+
+impl Effect {
+    /// Whether it is a fault of this server, or of one of its links.
+    pub(crate) fn concerns(self, server: usize) -> bool {
+        match self {
+            Self::Killed(one) | Self::Frozen(one) => one == server,
+            Self::DiskSlow(one, _) | Self::DiskStalled(one) => one == server,
+            Self::Cut(from, to) => from == server || to == server,
+            Self::DiskFull => server == SERVERS,
+        }
+    }
+}
+
+/// Effects that begin together.
+#[derive(Debug)]
+pub(crate) struct Fault {
+    pub(crate) effects: Vec<Effect>,
+    /// Whether the leader is then asked to hand over, so that votes meet the fault.
+    pub(crate) with_transfer: bool,
+}
+
+/// Faults that begin one after the other, and last together.
+#[derive(Debug)]
+pub(crate) struct Round {
+    pub(crate) faults: Vec<Fault>,
+    /// The server whose faults go on until the others have taken writes.
+    pub(crate) minority: Option<usize>,
+}
+
+impl Round {
+    pub(crate) fn draw(random: &mut Random) -> Self {
+        let count = 1 + random.below(FAULTS_MAX);
+        Self {
+            faults: (0..count).map(|_| Fault::draw(random)).collect(),
+            minority: (random.below(2) == 0).then(|| any_server(random)),
+        }
+    }
+}
+
+impl Fault {
+    fn draw(random: &mut Random) -> Self {
+        let one = any_server(random);
+        let (next, last) = (1 + one % SERVERS, 1 + (one + 1) % SERVERS);
+        let some = match random.below(4) {
+            0 => vec![one, next, last],
+            1 => vec![one, next],
+            _ => vec![one],
+        };
+        let each = |effect: &dyn Fn(usize) -> Effect| some.iter().copied().map(effect).collect();
+        let outbound = [Effect::Cut(one, next), Effect::Cut(one, last)];
+        let inbound = [Effect::Cut(next, one), Effect::Cut(last, one)];
+        let delay = random.time_up_to(DELAY_MAX);
+        let effects: Vec<Effect> = match random.below(14) {
+            0 | 1 => each(&Effect::Killed),
+            2 => each(&Effect::Frozen),
+            3 => [outbound, inbound].concat(),
+            4 => outbound.into(),
+            5 => inbound.into(),
+            6 => vec![Effect::Cut(one, next), Effect::Cut(next, one)],
+            7 => vec![Effect::DiskFull],
+            8 => vec![Effect::DiskFull, Effect::Killed(SERVERS)],
+            9 | 10 => each(&|server| Effect::DiskSlow(server, delay)),
+            _ => each(&Effect::DiskStalled),
+        };
+        let delays_votes = matches!(effects[0], Effect::DiskSlow(..) | Effect::DiskStalled(_));
+        Self {
+            with_transfer: delays_votes && random.below(2) == 0,
+            effects,
+        }
+    }
+}
+
+fn any_server(random: &mut Random) -> usize {
+    1 + random.below(SERVERS as u64) as usize
+}

@@ -1,0 +1,92 @@
+//! What a kubelet and a load balancer would see of one server, during and after the faults.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use tests::Http;
+
+/// Timeout of the operator's liveness probe, and of the other requests here.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Pause between two probes.
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// Longest time for which a server may be ready while every write through it fails. It needs a few seconds to notice.
+const READY_WITHOUT_WRITES_MAX: Duration = Duration::from_secs(30);
+
+/// The probes of one server.
+pub(crate) struct Probes {
+    server: Http,
+    /// Counts the changes between running and killed or frozen. Even while the server runs.
+    changes: AtomicU64,
+    violations: Mutex<Vec<String>>,
+}
+
+impl Probes {
+    pub(crate) fn new(server: Http) -> Self {
+        Self {
+            server,
+            changes: AtomicU64::new(0),
+            violations: Mutex::default(),
+        }
+    }
+
+    /// Call this before the server is killed or frozen, and after it responds again.
+    pub(crate) fn set_running(&self, is_running: bool) {
+        if self.changes.load(Ordering::SeqCst).is_multiple_of(2) != is_running {
+            self.changes.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    /// Checks that a server that runs passes every liveness probe.
+    pub(crate) fn check_liveness(&self, goes_on: impl Fn() -> bool) {
+        while goes_on() {
+            let before = self.changes.load(Ordering::SeqCst);
+            let result = self.request("GET", "/v1/agent/version");
+            let has_run = before.is_multiple_of(2) && before == self.changes.load(Ordering::SeqCst);
+            if let (true, Err(why)) = (has_run, result) {
+                self.violations().push(format!("not live: {why}"));
+            }
+            std::thread::sleep(INTERVAL);
+        }
+    }
+
+    /// Checks that ready means writable.
+    pub(crate) fn check_readiness(&self, goes_on: impl Fn() -> bool) {
+        let mut failing_since = None;
+        while goes_on() {
+            let is_ready = self.request("GET", "/v1/agent/ready").is_ok();
+            match is_ready.then(|| self.write()) {
+                None | Some(Ok(())) => failing_since = None,
+                Some(Err(why)) => {
+                    let time = failing_since.get_or_insert_with(Instant::now).elapsed();
+                    if time > READY_WITHOUT_WRITES_MAX {
+                        let violation = format!("ready for {time:?} without a write: {why}");
+                        self.violations().push(violation);
+                        failing_since = None;
+                    }
+                }
+            }
+            std::thread::sleep(INTERVAL);
+        }
+    }
+
+    /// Writes a key through this server.
+    pub(crate) fn write(&self) -> Result<(), String> {
+        self.request("PUT", "/v1/kv/probe")
+    }
+
+    /// What the checks have found.
+    pub(crate) fn violations(&self) -> MutexGuard<'_, Vec<String>> {
+        self.violations.lock().expect("no probe panics")
+    }
+
+    fn request(&self, method: &str, path: &str) -> Result<(), String> {
+        match self.server.request_within(TIMEOUT, method, path, b"") {
+            Ok(reply) if reply.status == 200 => Ok(()),
+            Ok(reply) => Err(format!("{} {}", reply.status, reply.text())),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
