@@ -10,6 +10,9 @@ use agent_raft::transport;
 use agent_state::Store;
 use agent_types::formats::{Formats, VersionRange};
 
+/// Gossip tag of servers on which a restore can raise the indexes of the state above those of the log.
+pub(crate) const SUPPORTS_INDEX_OFFSET: &str = "ft_index_offset";
+
 /// A feature of the replicated state. A leader uses it once every living server announces it with its gossip tag.
 pub(crate) struct Feature {
     /// The gossip tag.
@@ -19,7 +22,7 @@ pub(crate) struct Feature {
 }
 
 /// All features. Servers announce exactly these.
-pub(crate) static FEATURES: [Feature; 6] = [
+pub(crate) static FEATURES: [Feature; 7] = [
     Feature {
         tag: SUPPORTS_ACL,
         is_used: |store| !store.acl().is_empty(),
@@ -27,6 +30,10 @@ pub(crate) static FEATURES: [Feature; 6] = [
     Feature {
         tag: SUPPORTS_HISTORY,
         is_used: |store| !store.history().is_empty(),
+    },
+    Feature {
+        tag: SUPPORTS_INDEX_OFFSET,
+        is_used: Store::has_index_offset,
     },
     Feature {
         tag: SUPPORTS_INTERMEDIATE,

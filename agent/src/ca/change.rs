@@ -186,7 +186,7 @@ pub fn sign_with(
         now_and_serial,
     )?;
     Ok(Signed {
-        index: store.last_index(),
+        index: store.state_index(),
         ..signed
     })
 }

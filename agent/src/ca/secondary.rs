@@ -189,7 +189,7 @@ pub fn sign_intermediate(
         valid_after_ms: begin,
         valid_before_ms: end,
         root_id: root.id.clone(),
-        index: store.last_index(),
+        index: store.state_index(),
     })
 }
 

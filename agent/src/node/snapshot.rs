@@ -80,7 +80,7 @@ impl Node {
         }
         self.fetch_primary_token().await;
         if let Some(server) = &self.inner.server
-            && (stale || server.leads())
+            && (server.leads() || stale && server.has_state())
         {
             server.check_request(&self.caller, &Request::Save { stale })?;
             return server.take_snapshot(self, !stale).await;
@@ -153,6 +153,7 @@ impl Node {
     pub(super) async fn answer_save(&self, server: &Server, request: &Request) -> Response {
         Response(match request {
             Request::Save { stale } if !stale && !server.leads() => Err(Error::NoLeader),
+            Request::Save { stale: true } if !server.has_state() => Err(Error::NoLeader),
             Request::Save { stale } => {
                 let frozen = server.take_snapshot(self, !stale).await;
                 frozen.and_then(|saved| self.hold_snapshot(saved))
@@ -189,6 +190,14 @@ impl Node {
 }
 
 impl Server {
+    /// Whether the state is one that the cluster has had since this server joined. That of a new server is empty or
+    /// partial, and must not become a backup (safety rule 15). A voter has caught up before, also if it was restarted since.
+    fn has_state(&self) -> bool {
+        let status = self.consensus.status();
+        self.shared.load().cluster_id().is_some()
+            && (status.voters.contains(&status.id) || self.consensus.last_contact().is_some())
+    }
+
     /// Encodes the current state on a blocking thread.
     async fn take_snapshot(&self, node: &Node, as_leader: bool) -> Result<Snapshot, Error> {
         if as_leader {

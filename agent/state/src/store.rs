@@ -4,8 +4,10 @@
 //! are part of the command, and a refused command is an [`Outcome`], not an error. Tables are persistent maps: cloning is
 //! cheap, and reads, snapshots and blocking queries each keep the version they started with.
 //!
-//! Every change records its log index. A query has two indexes. The *shown* one is `X-Consul-Index`; for an absent row it
-//! is the index of the whole table, as in Consul. The *changed* one is the index at which the result last changed. Blocking
+//! Every change records its index: the log index, plus an offset that a restore may have set.
+//!
+//! A query has two indexes. The *shown* one is `X-Consul-Index`; for an absent row it is the index of the whole table, as in
+//! Consul. The *changed* one is the index at which the result last changed. Blocking
 //! queries wait for this one, so that a watch on an absent key is not woken by writes to other keys.
 
 use std::collections::BTreeSet;
@@ -75,7 +77,7 @@ pub use prepared::{
     PreparedQuery, PreparedQueryCommand, QueryDns, QueryFailover, QueryService, QueryTemplate,
 };
 pub use query::{Answer, Mergeable, Query, ServiceGroup};
-pub use restore::{RESTORE_PART_BYTES, RestoreCommand};
+pub use restore::{INDEX_MAX, RESTORE_PART_BYTES, RestoreCommand};
 pub use session::{Behavior, ServiceCheck, Session, SessionTable};
 pub use txn::{CatalogVerb, KvRead, TXN_RESULT_BYTES_MAX, TxnError, TxnOp, TxnResult};
 pub use virtual_ips::{CONSUL_VIRTUAL, VirtualIp, VirtualIpCommand};
@@ -120,7 +122,10 @@ struct Tables {
     /// Whether checks of type `session` follow their sessions.
     session_checks: bool,
     staging: Option<restore::Staging>,
+    /// Log index of the last applied entry.
     last_index: u64,
+    /// Added to a log index, it gives the index that rows and queries show. See [`RestoreCommand::RaiseIndexes`].
+    index_offset: u64,
 }
 
 /// Row counts for metrics.
@@ -171,7 +176,7 @@ impl Store {
     /// Applies a committed command. `index` is its log index and must increase with each call.
     pub fn apply(&mut self, index: u64, stamped: &Stamped) -> Outcome {
         let mut change = Change {
-            index,
+            index: index.saturating_add(self.tables.index_offset),
             unix_ms: stamped.unix_ms,
             changed_topics: &mut self.changed_topics,
             mesh: BTreeSet::new(),
@@ -205,6 +210,16 @@ impl Store {
     /// Log index of the last applied entry.
     pub fn last_index(&self) -> u64 {
         self.tables.last_index
+    }
+
+    /// The index that a change by the last applied entry has. No row and no query has a higher one.
+    pub fn state_index(&self) -> u64 {
+        self.tables.state_index()
+    }
+
+    /// Whether a restore has raised the indexes of the state above those of the log.
+    pub fn has_index_offset(&self) -> bool {
+        self.tables.index_offset > 0
     }
 
     /// Answers a query from this version of the tables.
@@ -289,13 +304,16 @@ impl Store {
         &self.tables.history.entries
     }
 
-    /// This state as `snapshot save` writes it: without the history, which tells of this cluster's servers, and without
-    /// [`Store::has_session_checks`], which the next leader sets again. So releases that know neither can restore the file.
+    /// This state as `snapshot save` writes it: without the history, which tells of this cluster's servers, without
+    /// [`Store::has_session_checks`], which the next leader sets again, and with the index offset added to its last index.
+    /// So releases that know none of these can restore the file.
     #[must_use]
     pub fn without_history(&self) -> Self {
         let mut saved = self.clone();
         saved.tables.history = history::History::default();
         saved.tables.session_checks = false;
+        saved.tables.last_index = self.state_index();
+        saved.tables.index_offset = 0;
         saved
     }
 
@@ -430,6 +448,10 @@ impl fmt::Debug for Store {
 }
 
 impl Tables {
+    fn state_index(&self) -> u64 {
+        self.last_index.saturating_add(self.index_offset)
+    }
+
     fn apply(&mut self, change: &mut Change<'_>, command: &Command) -> Outcome {
         match command {
             Command::Noop => Outcome::Done,
@@ -574,7 +596,8 @@ impl Tables {
     fn set_cluster_id(&mut self, change: &mut Change<'_>, id: Uuid) -> Outcome {
         match self.cluster_id {
             None => {
-                self.cluster_id = Some((id, change.index));
+                // The log index, by which a leader sees whether it has formed the cluster.
+                self.cluster_id = Some((id, change.index - self.index_offset));
                 change.changed_topics.cluster_id();
                 Outcome::Done
             }

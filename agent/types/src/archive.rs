@@ -35,7 +35,7 @@ pub struct About {
     pub id: String,
     /// Size of the state in bytes.
     pub size: u64,
-    /// Log index of the last command in it.
+    /// Index of the last command in it.
     pub index: u64,
     /// Term of the leader that took it.
     pub term: u64,

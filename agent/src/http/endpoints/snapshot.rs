@@ -1,27 +1,49 @@
 //! `/v1/snapshot`
 
+mod indexes;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
 use hyper::StatusCode;
+use tokio::time::timeout;
 
 use crate::consul_snapshot::{self, RestoreReport};
-use crate::formats::used_features;
+use crate::formats::{SUPPORTS_INDEX_OFFSET, used_features};
 use crate::http::blocking::{check_scope, reply_now, set_leader_headers};
 use crate::http::error::Error;
 use crate::http::request::Request;
 use crate::http::response::{Body, Response, Value, empty};
 use crate::http::{Api, Server};
+use crate::node::Reply;
 use agent_client::archive::{self, ARCHIVE_BYTES_MAX};
 use agent_consul_snapshot::{unwrap_own, wrap};
-use agent_state::{AclToken, Command, Query, RESTORE_PART_BYTES, RestoreCommand, Store};
+use agent_state::{AclToken, Answer, Command, Query, RESTORE_PART_BYTES, RestoreCommand, Store};
+use indexes::{Position, index_floor};
 
 /// How long a client may take to send a snapshot.
 const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(600);
 
+/// How long a stale save waits for the values of its headers.
+const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time since a contact that never was: the longest duration that Go clients can hold.
+const NEVER: Duration = Duration::from_nanos(i64::MAX as u64);
+
 /// What to do about a snapshot above [`ARCHIVE_BYTES_MAX`], which no setting changes.
 const TOO_LARGE_REMEDY: &str = "Copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.";
+
+/// A snapshot that can be restored.
+struct Checked {
+    /// The encoded state.
+    state: Bytes,
+    /// Gossip tags of the features that it uses.
+    features: Vec<&'static str>,
+    position: Position,
+    /// The response, for a snapshot of Consul.
+    report: Option<RestoreReport>,
+}
 
 /// `/v1/snapshot`: saves or restores a snapshot.
 pub(crate) async fn handle<A: Api>(
@@ -44,7 +66,7 @@ async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response,
             return Err(Error::bad_request(text));
         }
     };
-    let (leader, _) = reply_now(server, &request.params, Query::Noop).await?;
+    let leader = leader_contact(server, request).await?;
     let saved = server.api().save(request.params.has("stale")).await?;
     let index = saved.about.index.max(1);
     let pieces = tokio::task::spawn_blocking(move || {
@@ -64,11 +86,31 @@ async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response,
     Ok(response)
 }
 
+/// A reply with the values of the headers about the leader.
+async fn leader_contact<A: Api>(server: &Server<A>, request: &Request) -> Result<Reply, Error> {
+    let asked = reply_now(server, &request.params, Query::Noop);
+    if !request.params.has("stale") {
+        return Ok(asked.await?.0);
+    }
+    // A server that has had no leader since its start answers no read, but has a state to save.
+    match timeout(LEADER_CONTACT_TIMEOUT, asked).await {
+        Ok(Ok((reply, _))) => Ok(reply),
+        Ok(Err(error)) if !error.status.is_server_error() => Err(error),
+        Ok(Err(_)) | Err(_) => Ok(Reply {
+            answer: Answer::Nothing,
+            index: 1,
+            known_leader: false,
+            last_contact: NEVER,
+            filtered: false,
+        }),
+    }
+}
+
 /// Restores a snapshot, of this project or of Consul. The whole archive is checked first, so that an invalid one never
 /// reaches the Raft log.
 async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
     // An unknown datacenter is reported before a large archive has arrived, and whatever the archive is.
-    reply_now(server, &request.params, Query::Noop).await?;
+    let (own, _) = reply_now(server, &request.params, Query::Noop).await?;
     let body = request.body_within(ARCHIVE_BYTES_MAX, None, ARRIVAL_TIME_MAX);
     let body = body.await.map_err(|error| match error.status {
         StatusCode::PAYLOAD_TOO_LARGE => Error {
@@ -83,7 +125,12 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     let checked = checked
         .await
         .map_err(|error| Error::internal(error.to_string()))?;
-    let (state, features, report) = checked.map_err(Error::bad_request)?;
+    let Checked {
+        state,
+        features,
+        position,
+        report,
+    } = checked.map_err(Error::bad_request)?;
     // An older server would refuse in the log what the others restore, and have another state from then on.
     if let Some(tag) = features
         .iter()
@@ -93,6 +140,15 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
             "a server in this cluster runs a version that cannot read this snapshot ({tag}): upgrade it first"
         )));
     }
+    let (cluster, _) = reply_now(server, &request.params, Query::ClusterId).await?;
+    let own = Position {
+        cluster: match cluster.answer {
+            Answer::ClusterId(id) => id,
+            _ => None,
+        },
+        index: own.index,
+        unix_ms: server.unix_ms(),
+    };
     let id = server.random().uuid();
     let crc32c = crc32c::crc32c(&state);
     let mut parts = 0;
@@ -102,6 +158,17 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         let part = RestoreCommand::Part { id, number, bytes };
         server.apply(Command::Restore(part)).await?;
         parts += 1;
+    }
+    match index_floor(&position, &own) {
+        Some(above) if server.api().servers_support(SUPPORTS_INDEX_OFFSET) => {
+            let raise = RestoreCommand::RaiseIndexes { above };
+            server.apply(Command::Restore(raise)).await?;
+        }
+        Some(_) => tracing::warn!(
+            target: "http",
+            "Indexes may be lower after this restore, because a server runs a release before 0.4.0: restart programs that use blocking queries, or they miss changes until their wait ends"
+        ),
+        None => {}
     }
     let commit = RestoreCommand::Commit { id, parts, crc32c };
     server.apply(Command::Restore(commit)).await?;
@@ -115,13 +182,13 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     Ok(server.json(&request.params, &report))
 }
 
-/// Returns the state to restore, the gossip tags of the features that it uses and, for a snapshot of Consul, the answer.
+/// Decodes an archive, and converts one of Consul.
 fn check(
     archive: &Bytes,
     token: &str,
     acl: bool,
     initial_token: Option<AclToken>,
-) -> Result<(Bytes, Vec<&'static str>, Option<RestoreReport>), String> {
+) -> Result<Checked, String> {
     let features = |store: &Store| {
         let used = used_features(store).map(|feature| feature.tag);
         used.collect::<Vec<_>>()
@@ -134,11 +201,21 @@ fn check(
             snapshot.add_initial_token(token);
         }
         let store = &snapshot.store;
-        return Ok((store.encode().into(), features(store), Some(report)));
+        return Ok(Checked {
+            state: store.encode().into(),
+            features: features(store),
+            position: Position::of(&snapshot.about, store),
+            report: Some(report),
+        });
     }
-    let (_, state) = archive::read(archive).map_err(|error| error.to_string())?;
+    let (about, state) = archive::read(archive).map_err(|error| error.to_string())?;
     match Store::decode(&state) {
-        Ok(store) => Ok((state, features(&store), None)),
+        Ok(store) => Ok(Checked {
+            state,
+            features: features(&store),
+            position: Position::of(&about, &store),
+            report: None,
+        }),
         Err(error) => Err(format!("the state in the snapshot cannot be read: {error}")),
     }
 }

@@ -51,8 +51,10 @@ async fn a_snapshot_of_consul_is_restored_and_the_answer_names_the_rest() {
     assert!(left_out.iter().any(|item| item["Type"] == "Peering"));
     bench.get("/v1/kv/greeting?raw").await.is(200, "hello");
     bench.get("/v1/kv/own").await.is(404, "");
-    let index = bench.fake.shared.load().last_index();
+    let index = bench.fake.shared.load().state_index();
     assert_eq!(bench.get("/v1/kv/greeting").await.index(), index);
+    let saved = crate::consul_snapshot::read(archive).unwrap().about.index;
+    assert!(index > saved, "{index} is not above {saved}");
     let health = bench.get("/v1/health/service/db").await.json();
     assert_eq!(health[0]["Checks"].as_array().unwrap().len(), 2);
     let splitter = bench.get("/v1/config/service-splitter/api").await.json();

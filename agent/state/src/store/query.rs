@@ -465,7 +465,9 @@ impl Tables {
             ..
         } = self;
         match query {
-            Query::Noop | Query::Txn(_) => Indexes::same(self.last_index),
+            // Servers wait for a log index with this query.
+            Query::Noop => Indexes::same(self.last_index),
+            Query::Txn(_) => Indexes::same(self.state_index()),
             Query::KvGet { key } => kv.key_indexes(key),
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => kv.prefix_indexes(prefix),
             Query::Nodes { .. } => Indexes::same(catalog.index.nodes),

@@ -2,7 +2,8 @@
 //!
 //! A snapshot may be larger than a log entry, so it is sent in parts. A final commit command decodes them and replaces the
 //! tables; an invalid snapshot changes nothing. All rows get the index of the commit, so that no index decreases and every
-//! blocking query sees a change.
+//! blocking query sees a change. Clients of another cluster may know higher indexes than this log has: a command before the
+//! commit raises the indexes above these.
 
 use std::sync::Arc;
 
@@ -20,6 +21,9 @@ use super::{Autopilot, Change, Tables, snapshot};
 
 /// Size of a part in bytes.
 pub const RESTORE_PART_BYTES: usize = 1 << 20;
+
+/// Highest index that a restore raises the state to. Above twice that, JavaScript's numbers are no longer exact.
+pub const INDEX_MAX: u64 = 1 << 52;
 
 /// Milliseconds after which an unfinished restore is dropped.
 const ABANDONED_AFTER_MS: u64 = 10 * 60 * 1000;
@@ -44,6 +48,12 @@ pub enum RestoreCommand {
         parts: u32,
         /// CRC32C of all parts.
         crc32c: u32,
+    },
+    /// Gives all later changes an index above this one, whatever their log index. It always leaves an offset in the
+    /// state, which shows that the log has a command that release 0.3.0 cannot read.
+    RaiseIndexes {
+        /// Counts as [`INDEX_MAX`] if it is higher.
+        above: u64,
     },
 }
 
@@ -93,6 +103,11 @@ impl Tables {
     pub(super) fn restore(&mut self, change: &mut Change<'_>, step: &RestoreCommand) -> Outcome {
         match step {
             RestoreCommand::Part { id, number, bytes } => self.stage(change, *id, *number, bytes),
+            RestoreCommand::RaiseIndexes { above } => {
+                let missing = INDEX_MAX.min(*above).saturating_sub(change.index);
+                self.index_offset = self.index_offset.saturating_add(missing.max(1));
+                Outcome::Done
+            }
             RestoreCommand::Commit { id, parts, crc32c } => {
                 let Some(staging) = self.staging.take_if(|staging| staging.id == *id) else {
                     return overtaken();
@@ -148,6 +163,7 @@ impl Tables {
             session_checks: _,
             staging: _,
             last_index: _,
+            index_offset: _,
         } = saved;
         change.restored_from = source.map(|(id, _)| id);
         let entries = kv.entries.iter().map(|entry| {

@@ -63,6 +63,7 @@ const ACL_STATE: u8 = 26;
 const ACL_TOKEN_NAMES: u8 = 27;
 const HISTORY: u8 = 34;
 const SESSION_CHECKS: u8 = 35;
+const INDEX_OFFSET: u8 = 36;
 
 /// Indexes and the cluster id. One row in its section.
 #[derive(Default, Serialize, Deserialize)]
@@ -144,6 +145,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
         session_checks,
         staging,
         last_index,
+        index_offset,
     } = tables;
     let state = TableState {
         last_index: *last_index,
@@ -194,6 +196,8 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     pieces.rows(ACL_METHODS, parts.methods)?;
     pieces.rows(ACL_RULES, parts.rules)?;
     pieces.rows(ACL_STATE, (!acl.is_empty()).then_some(parts.state))?;
+    let offset = Some(*index_offset).filter(|offset| *offset > 0);
+    pieces.rows(INDEX_OFFSET, offset)?;
     pieces.rows(HISTORY, history.entries.iter())?;
     pieces.rows(SESSION_CHECKS, session_checks.then_some(true))
 }
@@ -221,6 +225,7 @@ pub(super) fn sizes(tables: &Tables) -> Vec<(&'static str, usize, usize)> {
         session_checks: _,
         staging: _,
         last_index: _,
+        index_offset: _,
     } = tables;
     let acl = acl.parts();
     let kinds = [
@@ -330,6 +335,7 @@ struct Rows {
     acl_state: Vec<acl::State>,
     history: Vec<Arc<HistoryEntry>>,
     session_checks: Vec<bool>,
+    index_offset: Vec<u64>,
 }
 
 impl Decoder {
@@ -447,6 +453,7 @@ impl Rows {
             ACL_STATE => rows(bytes, complete, &mut self.acl_state),
             HISTORY => rows(bytes, complete, &mut self.history),
             SESSION_CHECKS => rows(bytes, complete, &mut self.session_checks),
+            INDEX_OFFSET => rows(bytes, complete, &mut self.index_offset),
             tag => Err(DecodeError::Section { tag }),
         }
     }
@@ -505,6 +512,7 @@ impl Rows {
             history: History::restore(self.history),
             session_checks: self.session_checks.contains(&true),
             last_index: state.last_index,
+            index_offset: self.index_offset.pop().unwrap_or(0),
         })
     }
 }

@@ -180,7 +180,7 @@ impl Tables {
     pub(super) fn try_out(&self, ops: &[TxnOp]) -> Result<Vec<TxnResult>, Vec<TxnError>> {
         let mut clone = self.clone();
         let mut change = Change {
-            index: self.last_index + 1,
+            index: self.state_index() + 1,
             unix_ms: 0,
             changed_topics: &mut ChangedTopics::default(),
             mesh: BTreeSet::new(),

@@ -119,3 +119,38 @@ fn abandoned_restore_is_dropped() {
         Outcome::Error { .. }
     ));
 }
+
+fn raise(f: &mut Fixture, above: u64) {
+    let raise = Command::Restore(RestoreCommand::RaiseIndexes { above });
+    assert_eq!(f.apply(raise), Outcome::Done);
+}
+
+#[test]
+fn raised_indexes_continue_and_are_part_of_the_state() {
+    let mut f = Fixture::new();
+    raise(&mut f, 5000);
+    assert_eq!(restore(&mut f, 1, &full().store.encode()), Outcome::Done);
+    let restored = f.changed(&key("a"));
+    assert!(restored > 5000, "{restored}");
+    assert_eq!(restored, f.store.state_index());
+    // Servers wait for log indexes with this query.
+    assert_eq!(f.changed(&Query::Noop), f.store.last_index());
+
+    f.store = Store::decode(&f.store.encode()).unwrap();
+    f.set("a", "2");
+    assert_eq!(f.changed(&key("a")), restored + 1);
+    raise(&mut f, 7);
+    assert!(f.store.state_index() > restored + 1);
+    raise(&mut f, u64::MAX);
+    assert_eq!(f.store.state_index(), INDEX_MAX);
+}
+
+#[test]
+fn a_saved_state_has_its_highest_index_and_no_offset() {
+    let mut f = Fixture::new();
+    raise(&mut f, 5000);
+    f.set("a", "1");
+    let saved = Store::decode(&f.store.without_history().encode()).unwrap();
+    assert!(f.store.has_index_offset() && !saved.has_index_offset());
+    assert_eq!(saved.last_index(), f.changed(&key("a")));
+}

@@ -1,0 +1,90 @@
+//! Where the indexes continue after a restore. Pure.
+//!
+//! A blocking query waits for an index above the last one that it has seen. The cluster that took a snapshot went on
+//! writing, so its clients know indexes above the snapshot's, and nobody can ask them which. A restore therefore skips as
+//! many indexes as that cluster can have used since. The gap grows with the snapshot's age, so a second restore of it also
+//! continues above the first.
+
+use uuid::Uuid;
+
+use agent_client::archive::About;
+use agent_state::Store;
+
+/// Indexes that are always skipped, for bursts of writes and for clocks that differ by minutes.
+const GAP_MIN: u64 = 10_000_000;
+
+/// Indexes that are skipped for each millisecond of a snapshot's age: 10,000 writes a second, without a pause.
+const GAP_PER_MS: u64 = 10;
+
+/// The index that a cluster had at a time.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Position {
+    /// `None` for a snapshot of Consul.
+    pub(super) cluster: Option<Uuid>,
+    pub(super) index: u64,
+    pub(super) unix_ms: u64,
+}
+
+impl Position {
+    /// Where a snapshot was taken. One that names no time counts as new.
+    pub(super) fn of(about: &About, store: &Store) -> Self {
+        // Consul's IDs have the same form as ours: `TERM-INDEX-MILLISECONDS`.
+        let taken = about.id.splitn(3, '-').nth(2);
+        Self {
+            cluster: store.cluster_id(),
+            index: store.state_index(),
+            unix_ms: taken.and_then(|ms| ms.parse().ok()).unwrap_or(u64::MAX),
+        }
+    }
+}
+
+/// The index above which a restore must continue; `None` if the log of the restoring cluster is above all that clients
+/// can know. That keeps the way back to a release without an index offset open.
+pub(super) fn index_floor(snapshot: &Position, own: &Position) -> Option<u64> {
+    // A cluster that is behind its own snapshot was rolled back.
+    if snapshot.cluster == own.cluster && snapshot.index <= own.index {
+        return None;
+    }
+    let age_ms = own.unix_ms.saturating_sub(snapshot.unix_ms);
+    let gap = age_ms.saturating_mul(GAP_PER_MS).saturating_add(GAP_MIN);
+    Some(snapshot.index.saturating_add(gap)).filter(|floor| *floor > own.index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(cluster: u128, index: u64, unix_ms: u64) -> Position {
+        let cluster = Some(Uuid::from_u128(cluster));
+        Position {
+            cluster,
+            index,
+            unix_ms,
+        }
+    }
+
+    #[test]
+    fn indexes_are_raised_only_if_clients_may_know_higher_ones() {
+        let snapshot = at(1, 300, 5000);
+        for (own, floor) in [
+            (at(1, 300, 6000), None),
+            (at(1, 299, 5000), Some(300 + GAP_MIN)),
+            // Above the snapshot, but perhaps not above what was written after it.
+            (at(2, 400, 5000), Some(300 + GAP_MIN)),
+            (at(2, 5, 6000), Some(10_300 + GAP_MIN)),
+            (at(2, 5, 0), Some(300 + GAP_MIN)),
+            (at(2, 2 * GAP_MIN, 6000), None),
+        ] {
+            assert_eq!(index_floor(&snapshot, &own), floor, "{own:?}");
+        }
+    }
+
+    #[test]
+    fn the_time_of_a_snapshot_is_read_from_its_id() {
+        let (mut about, store) = (About::new(2, 300, 5000, 0), Store::default());
+        assert_eq!(Position::of(&about, &store).unix_ms, 5000);
+        about.id = "by hand".to_owned();
+        let floor = index_floor(&Position::of(&about, &store), &at(1, 5, 6000));
+        assert_eq!(floor, Some(GAP_MIN));
+    }
+}
