@@ -8,7 +8,7 @@ use futures::future::Either;
 use std::future::Future;
 
 use crate::node::{CacheControl, Node};
-use crate::rpc::{Error, ReadOptions, Reply};
+use crate::rpc::{Consistency, Error, ReadOptions, Reply};
 use agent_state::Query;
 use agent_types::Secret;
 
@@ -91,8 +91,11 @@ impl Api for Node {
             max_age: max_age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX)),
             stale_if_error: None,
         };
+        // A lookup asks the leader if a result is older than `max_stale`, and the cache must not give it the same again.
+        let is_repeated = settings.allow_stale && options.consistency != Consistency::Stale;
         // An entry for addresses would scan the catalog after each change.
-        let is_cached = settings.use_cache && !matches!(query, Query::AddressOwners { .. });
+        let is_cached =
+            settings.use_cache && !is_repeated && !matches!(query, Query::AddressOwners { .. });
         Either::Right(async move {
             let found = node
                 .find(&query, &options, is_cached.then_some(cache))

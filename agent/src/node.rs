@@ -177,6 +177,8 @@ struct Server {
     logins: login::Logins,
     /// Reads that this server answers as a follower.
     read_indexes: Arc<route::ReadIndexes>,
+    /// For blocking queries that must not wait on a server that is cut off.
+    leaderless_since: route::LeaderlessSince,
     /// Differences between the states of the servers.
     state_check: state_check::StateCheck,
 }

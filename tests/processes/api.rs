@@ -5,6 +5,7 @@ mod bad_input;
 mod cli;
 mod cloud_join;
 mod connect;
+mod cut_off_server;
 mod dns;
 mod federation;
 pub(crate) mod grpc;

@@ -62,7 +62,8 @@ impl Read {
             && query.is_of_catalog()
         {
             options.consistency = Consistency::Stale;
-            options.max_stale = Some(may_be_old);
+            // `?cached` asks for the last known result, whatever its age.
+            options.max_stale = read.cache.is_none().then_some(may_be_old);
         }
         Ok(read)
     }

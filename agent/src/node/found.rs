@@ -170,7 +170,13 @@ impl Found {
     pub fn reply_here(self, query: &Query) -> Reply {
         let (store, holder) = match self.source {
             Source::State(store, holder) => (store, holder),
-            Source::Reply(reply) => return Arc::unwrap_or_clone(reply),
+            Source::Reply(reply) => {
+                return Reply {
+                    known_leader: self.known_leader,
+                    last_contact: self.last_contact,
+                    ..Arc::unwrap_or_clone(reply)
+                };
+            }
         };
         let limited = holder.as_ref().and_then(|holder| match query {
             Query::Txn(ops) => match refused_txn(holder, &store, ops)? {

@@ -1,5 +1,6 @@
 //! Routes a request to the server that can answer it: this one, the leader, or any other.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,14 +21,17 @@ use agent_state::{Command, Outcome, Session, Stamped};
 
 mod answer;
 mod cache;
+mod cut_off;
 mod forwarded;
 mod local_shortage;
 mod read;
 mod read_index;
 mod remote_datacenter;
 mod server;
+mod stale;
 
 pub use cache::CacheControl;
+pub(super) use cut_off::LeaderlessSince;
 pub(super) use forwarded::ForwardedReads;
 pub(super) use read_index::ReadIndexes;
 
@@ -361,11 +365,22 @@ impl Node {
 
     /// Asks the servers that are alive, in random order, until one answers.
     async fn ask_any(&self, request: &Request, deadline: Instant) -> Response {
+        self.ask_any_with(|| Cow::Borrowed(request), deadline).await
+    }
+
+    /// As [`Node::ask_any`], with a request that is made for each server.
+    async fn ask_any_with<'a>(
+        &self,
+        request: impl Fn() -> Cow<'a, Request>,
+        deadline: Instant,
+    ) -> Response {
         let mut servers = self.alive_servers();
         let mut fallback = None;
         while !servers.is_empty() {
             let pick = self.inner.env.random.below(servers.len() as u64) as usize;
-            let answered = self.ask(servers.swap_remove(pick), request, deadline).await;
+            let answered = self
+                .ask(servers.swap_remove(pick), &request(), deadline)
+                .await;
             match answered.0 {
                 Err(Error::NoLeader) => {}
                 // A server that has just joined knows no configuration yet.

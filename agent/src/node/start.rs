@@ -280,6 +280,7 @@ impl Node {
         self.offer_summary(server);
         self.spawn(self.clone().publish_cluster());
         self.spawn(self.clone().watch_leadership());
+        self.spawn(self.clone().watch_leader_contact());
         let (mut join, consensus) = (join_attempted.clone(), server.consensus.clone());
         self.spawn(async move {
             if join.wait_for(|attempted| *attempted).await.is_ok() {
@@ -391,6 +392,7 @@ fn open_server(
             acl_replication: Default::default(),
             logins: Default::default(),
             read_indexes: Arc::default(),
+            leaderless_since: Default::default(),
             state_check: Default::default(),
         };
         Ok((bound, server))

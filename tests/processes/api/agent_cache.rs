@@ -56,7 +56,7 @@ pub(super) fn wait_for_blocking_queries(server: &Agent, count: usize) {
     });
 }
 
-fn blocking_queries(server: &Agent) -> usize {
+pub(super) fn blocking_queries(server: &Agent) -> usize {
     let metrics = server.json(&format!("/v1/agent/metrics?token={MANAGEMENT}"));
     let mut gauges = metrics["Gauges"].as_array().expect("a list").iter();
     let gauge = gauges.find(|gauge| {

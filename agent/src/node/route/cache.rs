@@ -1,7 +1,9 @@
 //! The agent cache, for `?cached` and `dns_config.use_cache`.
 //!
-//! Each entry has a task that keeps it up to date with a blocking query. While no server answers, the entry keeps its
-//! last result, and its age grows.
+//! Each entry has a task that keeps it up to date with a blocking query. While no server with a leader answers, the
+//! entry keeps its last result, and its age grows.
+
+mod known;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,11 +13,14 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::CALL_TIMEOUT;
 use super::forwarded::Key;
+use super::stale::{is_current, only_current};
 use crate::node::limits::Operation;
 use crate::node::{Error, Found, Node, ReadOptions, Reply};
 use agent_env::Backoff;
 use agent_state::Query;
+use known::Known;
 
 /// Most entries. Beyond that, the one that was read longest ago is dropped.
 const ENTRIES_MAX: usize = 4096;
@@ -25,6 +30,9 @@ const UNUSED_TIME_MAX: Duration = Duration::from_secs(72 * 3600);
 
 /// Time limit of the blocking queries that refresh an entry. Consul's value.
 const REFRESH_WAIT: Duration = Duration::from_secs(600);
+
+/// Interval at which an entry is read again while no server has a leader. One of them may still know more than the entry.
+const OUTAGE_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Pauses after a refresh that has failed, or has returned without a change.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -50,8 +58,7 @@ struct Entry {
 #[derive(Clone)]
 enum State {
     Loading,
-    /// With the time since which it could not be refreshed.
-    Known(Arc<Reply>, Option<Instant>),
+    Known(Known),
     /// There is no result, or the token may no longer read it. The entry is gone from the cache.
     Failed(Error),
 }
@@ -80,7 +87,7 @@ impl Node {
         let mut changes = entry.state.clone();
         let has_result = |state: &State| match state {
             State::Loading => false,
-            State::Known(reply, _) => reply.index > options.min_index,
+            State::Known(known) => known.reply.index > options.min_index,
             State::Failed(_) => true,
         };
         let is_hit = has_result(&changes.borrow());
@@ -92,13 +99,22 @@ impl Node {
             .wait_for(|state| !matches!(state, State::Loading))
             .await
             .map(|state| state.clone());
-        let (reply, age) = match loaded {
-            Ok(State::Known(reply, since)) => {
-                (reply, since.map_or(Duration::ZERO, |since| since.elapsed()))
-            }
+        let known = match loaded {
+            Ok(State::Known(known)) => known,
             Ok(State::Failed(error)) => return Err(error),
             Ok(State::Loading) | Err(_) => return Err(Error::ShuttingDown),
         };
+        let age = known.age(Instant::now());
+        if options.max_stale.is_some_and(|max| age > max) {
+            let options = ReadOptions {
+                min_index: 0,
+                wait: Duration::ZERO,
+                ..options.clone()
+            };
+            return Box::pin(self.read_from_servers(query, &options))
+                .await
+                .map(Found::from);
+        }
         let is_below = |seconds: u32| age < Duration::from_secs(seconds.into());
         if is_hit && !control.max_age.is_none_or(is_below) {
             match Box::pin(self.read_from_servers(query, options)).await {
@@ -108,7 +124,10 @@ impl Node {
                 Err(_) => {}
             }
         }
-        let mut found = Found::from(reply);
+        let mut found = Found::from(known.reply.clone());
+        if !known.is_current() {
+            (found.known_leader, found.last_contact) = (false, age);
+        }
         found.cache_age = is_hit.then_some(age);
         Ok(found)
     }
@@ -140,30 +159,67 @@ impl Node {
 
     /// Keeps an entry up to date until it is of no more use.
     async fn refresh(self, key: Key, query: Query, state: watch::Sender<State>) {
-        let (mut pauses, mut min_index) = (PAUSES, 0);
-        let mut known: Option<(Arc<Reply>, Option<Instant>)> = None;
+        let mut pauses = PAUSES;
+        let mut known: Option<Known> = None;
         loop {
-            // Any server will do, as in Consul: the result is used for a while anyway.
-            let options = ReadOptions::stale_after(min_index, REFRESH_WAIT);
-            let (reply, since) = match (self.read_from_servers(&query, &options).await, known) {
-                (Ok(reply), _) => (reply, None),
+            let read = self.read_for_entry(&query, known.as_ref()).await;
+            let now = Instant::now();
+            let next = match (read, &known) {
+                (Ok(reply), known) => Known::after_reply(known.as_ref(), reply, now),
                 (Err(error @ Error::Denied(_)), _) | (Err(error), None) => {
                     self.forget_entry(&key, &state, |_| true);
                     state.send_replace(State::Failed(error));
                     return;
                 }
-                (Err(_), Some((reply, since))) => (reply, since.or(Some(Instant::now()))),
+                (Err(_), Some(known)) => known.after_failure(now),
             };
-            let has_changed = since.is_none() && reply.index != min_index;
-            // After an error the servers may have another state, with lower indexes.
-            min_index = if since.is_none() { reply.index } else { 0 };
-            state.send_replace(State::Known(reply.clone(), since));
-            known = Some((reply, since));
+            let (was_current, is_current) = (
+                known.as_ref().is_some_and(Known::is_current),
+                next.is_current(),
+            );
+            let has_changed = known.is_none_or(|known| known.reply.index != next.reply.index);
+            state.send_replace(State::Known(next.clone()));
+            known = Some(next);
             self.forget_entry(&key, &state, |used| used.elapsed() > UNUSED_TIME_MAX);
-            match has_changed {
-                true => pauses.reset(),
-                false => sleep(pauses.next_pause(&*self.env().random)).await,
+            if is_current && has_changed {
+                pauses.reset();
+            } else if is_current || was_current || self.remote_datacenter.is_some() {
+                sleep(pauses.next_pause(&*self.env().random)).await;
+            } else {
+                let _ = timeout(OUTAGE_REFRESH_INTERVAL, self.wait_for_current_server()).await;
             }
+        }
+    }
+
+    /// The next reply for an entry. One that is current waits for a change, on a server that is current too.
+    async fn read_for_entry(
+        &self,
+        query: &Query,
+        known: Option<&Known>,
+    ) -> Result<Arc<Reply>, Error> {
+        let min_index = known.filter(|known| known.is_current());
+        let min_index = min_index.map_or(0, |known| known.reply.index);
+        // Any server will do, as in Consul: the result is used for a while anyway.
+        let options = ReadOptions::stale_after(min_index, REFRESH_WAIT);
+        let reply = match (min_index, &self.remote_datacenter) {
+            (0, None) => self.read_from_servers(query, &options).await?,
+            (0, Some(_)) if known.is_none() => self.read_from_servers(query, &options).await?,
+            (_, Some(_)) => {
+                self.read_from_servers(query, &only_current(&options))
+                    .await?
+            }
+            (_, None) => {
+                let (options, until) = (only_current(&options), Instant::now() + options.wait);
+                let read = self.read_from_any(query, &options, until, until + CALL_TIMEOUT);
+                Arc::new(read.await?)
+            }
+        };
+        // Only the leader can tell a cluster that was rolled back from a server that lacks the state.
+        match known {
+            Some(known) if is_current(&reply) && reply.index < known.reply.index => {
+                self.read_from_servers(query, &ReadOptions::default()).await
+            }
+            _ => Ok(reply),
         }
     }
 

@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::CALL_TIMEOUT;
 use super::cache::Cache;
+use super::stale::LastFound;
 use crate::node::access::Caller;
 use crate::node::{Consistency, Error, Found, Node, ReadOptions, Reply};
 use crate::rpc::Request;
@@ -34,6 +35,7 @@ pub(in crate::node) struct ForwardedReads {
     /// The latest request for each blocking query, with the time at which it ends without a change.
     in_flight: Mutex<BTreeMap<Key, (Instant, WeakShared<Asking>)>>,
     pub(in crate::node) cache: Cache,
+    pub(super) last_found: LastFound,
     whole_catalog_reads: Arc<Semaphore>,
 }
 
@@ -42,6 +44,7 @@ impl Default for ForwardedReads {
         Self {
             in_flight: Mutex::default(),
             cache: Cache::default(),
+            last_found: LastFound::default(),
             whole_catalog_reads: Arc::new(Semaphore::new(WHOLE_CATALOG_READS_MAX)),
         }
     }

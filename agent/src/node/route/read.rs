@@ -130,18 +130,16 @@ impl Node {
         options: &ReadOptions,
         until: Instant,
     ) -> Result<Reply, Error> {
+        let any_server = options.consistency == Consistency::Stale && options.max_stale.is_none();
+        if self.inner.server.is_none() && any_server {
+            return Box::pin(self.read_preferring_current(query, options, until)).await;
+        }
         let options = ReadOptions {
             wait: until.saturating_duration_since(Instant::now()),
             ..options.clone()
         };
-        let any_server = options.consistency == Consistency::Stale && options.max_stale.is_none();
         let request = Request::Read(query.clone(), options);
-        let deadline = until + CALL_TIMEOUT;
-        let response = if self.inner.server.is_none() && any_server {
-            self.ask_any(&request, deadline).await
-        } else {
-            self.ask_leader(&request, deadline).await
-        };
+        let response = self.ask_leader(&request, until + CALL_TIMEOUT).await;
         into_reply(response.0?)
     }
 }

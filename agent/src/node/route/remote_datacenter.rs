@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::cut_off::leaderless_time_max;
 use super::{CALL_TIMEOUT, PROPOSE_TIMEOUT};
 use crate::leader::peers::server_addr;
 use crate::node::{Datacenter, Error, Node, ReadOptions, Reply};
@@ -57,7 +58,9 @@ impl Node {
             };
             let answered = self.try_ask(server, &request, deadline).await;
             if let Some(wan) = &self.inner.wan {
-                wan.set_last_responder(datacenter, answered.as_ref().map(|_| server));
+                // A server without a leader may be cut off from the others.
+                let is_usable = !matches!(answered, None | Some(Response(Err(Error::NoLeader))));
+                wan.set_last_responder(datacenter, is_usable.then_some(server));
             }
             if let Some(answered) = answered {
                 return answered.0;
@@ -184,10 +187,15 @@ impl Node {
                 let proposed = node.propose_encoded(command, deadline).await;
                 proposed.map(Answer::Applied)
             }
-            Request::Read(query, options) => node
-                .read(query, options)
-                .await
-                .map(super::read::read_answer),
+            Request::Read(query, options) => {
+                let limit = leaderless_time_max(&options);
+                let read = node.read(query, options);
+                let reply = match self.inner.server.as_ref().filter(|_| datacenter == own) {
+                    Some(server) => server.unless_cut_off(limit, read).await,
+                    None => read.await,
+                };
+                reply.map(super::read::read_answer)
+            }
             Request::Peers => node.peers().await,
             Request::RaftConfiguration(led) => {
                 let found = node.raft_configuration(!led).await;

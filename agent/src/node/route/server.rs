@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::CALL_TIMEOUT;
+use super::cut_off::leaderless_time_max;
 use crate::leader::autopilot::ClusterHealth;
 use crate::node::access::{Admitted, Caller};
 use crate::node::{
@@ -48,11 +49,13 @@ impl Server {
 
     pub(super) fn configuration(&self) -> (Vec<RaftServer>, u64) {
         let status = self.consensus.status();
+        // Raft remembers the last leader, also across a restart.
+        let leader = status.leader.filter(|_| self.consensus.has_active_leader());
         let servers = status.peers.iter().map(|(id, peer)| RaftServer {
             id: peer.node_id,
             node: peer.name.clone(),
             address: peer.addr,
-            leader: status.leader == Some(*id),
+            leader: leader == Some(*id),
             voter: status.steady_voters.contains(id),
             last_index: if *id == status.id {
                 status.last_index
@@ -235,7 +238,9 @@ impl Server {
             let reply = self.read_stale(caller, query, options, until).await;
             return reply.unwrap_or(Err(Error::NoLeader));
         }
-        self.read(caller, query, options, until).await
+        let read = self.read(caller, query, options, until);
+        self.unless_cut_off(leaderless_time_max(options), read)
+            .await
     }
 
     /// The age of this server's state, if it has caught up with a leader and is within the limit of this read.
@@ -253,10 +258,16 @@ impl Server {
         until: Instant,
     ) -> Option<Result<Found, Error>> {
         self.fresh_contact(options)?;
-        if let Err(error) = self.wait(caller, query, options, until).await {
-            return Some(Err(error));
+        let wait = self.wait(caller, query, options, until);
+        match self
+            .unless_cut_off(leaderless_time_max(options), wait)
+            .await
+        {
+            Ok(()) => {}
+            Err(Error::NoLeader) => return None,
+            Err(error) => return Some(Err(error)),
         }
-        let age = self.consensus.state_age().unwrap_or_default();
+        let age = self.fresh_contact(options)?;
         Some(self.found(caller, query, age))
     }
 
