@@ -4,6 +4,7 @@ mod alarms;
 mod certificates;
 mod command_line;
 mod outage;
+mod secured;
 mod servers;
 
 use std::process::Command;

@@ -5,5 +5,5 @@ mod audit;
 mod auto_encrypt;
 mod documented_tests;
 mod gossip_keys;
-mod tls;
+pub(crate) mod tls;
 mod wire;

@@ -148,6 +148,17 @@ impl ApiFlags {
         given.collect()
     }
 
+    /// Whether flags name files with certificates or a token, whose paths hold only on this machine.
+    pub(super) fn names_files(&self) -> bool {
+        let files = [
+            &self.token_file,
+            &self.ca_file,
+            &self.ca_path,
+            &self.client_cert,
+        ];
+        files.iter().any(|file| file.is_some())
+    }
+
     /// The token of the first source that has one: flags before the environment, and a file before a value.
     fn token(&self, env: &dyn Fn(&str) -> Option<String>) -> Result<Option<String>, Failure> {
         let from_file = |file: Option<String>| match file.filter(|file| !file.is_empty()) {

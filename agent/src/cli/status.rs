@@ -1,20 +1,24 @@
 //! `agent status`: an agent's diagnosis of its cluster, on one screen.
 
 use clap::{Parser, ValueEnum};
+use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::api::ApiFlags;
 use super::table::{self, row};
 use super::{CommandResult, Failure, Io, flags};
-use agent_client::{Client, query};
-use agent_types::diagnosis::{self, CatalogHealth, Problem, Severity, Survivor};
+use agent_client::{Client, Error, query};
+use agent_types::diagnosis::{self, CatalogHealth, Problem, Severity, Step, Survivor};
 
 /// Exit code if there is a critical problem.
 const CRITICAL: u8 = 2;
 
 /// Exit code if there are only warnings.
 const WARNING: u8 = 3;
+
+/// What to do if a valid token is refused.
+const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent reaches none, run the command on such a server. If none is alive, use the token of acl.tokens.agent_recovery, which SIGHUP loads from the configuration.";
 
 /// Shows the leader, the quorum, the health of servers, services and nodes, and each problem with its remedy. Works
 /// without a leader. Needs operator:read. The exit code is 0 without problems, 1 if the agent cannot be queried, 2 for a
@@ -89,11 +93,20 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         Format::Pretty => {
             io.out.write_all(diagnosis.print().as_bytes())?;
             let mut steps = diagnosis.problems.iter().flat_map(|problem| &problem.steps);
-            if steps.any(|step| !step.verb.is_empty()) {
+            if steps.clone().any(|step| !step.verb.is_empty()) {
                 if is_remote {
                     writeln!(
                         io.out,
                         "\nRun these commands with an agent of that datacenter."
+                    )?;
+                }
+                let is_elsewhere = |step: &Step| {
+                    !step.verb.is_empty() && !step.node.is_empty() && step.node != diagnosis.node
+                };
+                if !is_remote && flags.api.names_files() && steps.any(is_elsewhere) {
+                    writeln!(
+                        io.out,
+                        "\nOn another node, add the flags for the agent there: its address, certificates and token."
                     )?;
                 }
                 if flags.api.token.is_some() {
@@ -122,10 +135,12 @@ pub(super) async fn fetch(
     const FAILED: &str = "Error querying the status";
     let params = datacenter.map(|name| ("dc", Some(name)));
     let path = format!("{}{}", diagnosis::PATH, query(params));
-    let json: Value = client
-        .get_json(&path)
-        .await
-        .map_err(Failure::because(FAILED))?;
+    let json: Value = client.get_json(&path).await.map_err(|error| match &error {
+        Error::Status { status, .. } if *status == StatusCode::FORBIDDEN => {
+            Failure::Message(format!("{FAILED}: {error}\n{WITHOUT_SERVERS}"))
+        }
+        _ => Failure::because(FAILED)(error),
+    })?;
     if !json["Problems"].is_array() {
         let text = format!(
             "{FAILED}: the response is not that of a {} agent",
@@ -223,5 +238,25 @@ impl Diagnosis {
             ])
         }));
         table::print(&rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_response_of_release_0_2_0_is_printed() {
+        let response = r#"{"ClusterID": "", "Datacenter": "dc1", "Leader": "s1", "Voters": 1, "Quorum": 1,
+            "FailureTolerance": 0, "Problems": [], "Certificates": [], "History": [],
+            "Servers": [{"Name": "s1", "Address": "10.0.0.1:8300", "Status": "leader", "Healthy": true}]}"#;
+        let screen = serde_json::from_str::<Diagnosis>(response).unwrap().print();
+        for part in [
+            "consulcluster 0.2.0",
+            "10.0.0.1:8300",
+            "Checks were not counted",
+        ] {
+            assert!(screen.contains(part), "{screen}");
+        }
     }
 }

@@ -25,6 +25,8 @@ use agent_acl::{
 };
 use agent_env::Env;
 use agent_gossip::KeyringOp;
+use agent_gossip::affiliation::CLUSTER;
+use agent_gossip::{Member, Status};
 use agent_state::{
     ANONYMOUS_SECRET, Acl, AclCommand, AclPolicy, AclToken, Command, Outcome, Query, Stamped, Store,
 };
@@ -360,9 +362,16 @@ impl Node {
             return None;
         }
         let name = &self.inner.config.node_name;
-        let rules = format!(
+        let mut rules = format!(
             "agent {name:?} {{ policy = \"write\" }}\nnode_prefix \"\" {{ policy = \"read\" }}"
         );
+        // No other token can be resolved then, and `agent status` must be able to say why.
+        let has_data = |member: &Arc<Member>| {
+            member.status == Status::Alive && member.tags.contains_key(CLUSTER)
+        };
+        if !self.members().iter().any(has_data) {
+            rules.push_str("\noperator = \"read\"");
+        }
         let granted = TokenRules {
             accessor: uuid::Uuid::nil(),
             rules: vec![rules],

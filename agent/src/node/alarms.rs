@@ -18,6 +18,9 @@ use agent_types::alarm::{Alarm, AlarmKind};
 /// End of the node name in an alarm about the copy of a server.
 const COPY: &str = " (copy)";
 
+/// End of the node name in an alarm about Raft data that no peer and no member has.
+const NO_MEMBER: &str = " (no member)";
+
 /// Time between two searches for new alarms.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -50,6 +53,7 @@ impl Node {
             }
             (AlarmKind::DivergedHistory, Some(server)) if !alarm.node.ends_with(COPY) => {
                 Some(Cause::DataOf(match server.consensus.has_active_leader() {
+                    true if alarm.node.ends_with(NO_MEMBER) => return None,
                     true => alarm.node.clone(),
                     false => self.config().node_name.clone(),
                 }))
@@ -141,10 +145,19 @@ impl Node {
         let Divergence { id, is_copy, fork } = found;
         let mut known = server.consensus.status().peers;
         known.extend(self.members().iter().filter_map(|member| peer_of(member)));
-        let name = known
-            .remove(&id)
-            .map_or_else(|| id.to_string(), |peer| peer.name);
+        let known = known.remove(&id).map(|peer| peer.name);
+        let is_former = known.is_none() && !is_copy;
+        let name = known.unwrap_or_else(|| {
+            let store = server.shared.load();
+            let entry = store.history().iter().rfind(|entry| entry.raft_id == id);
+            entry.map_or_else(|| id.to_string(), |entry| entry.node.clone())
+        });
         let (node, who) = match is_copy {
+            // A healthy server may have that name by now.
+            false if is_former => (
+                format!("{name}{NO_MEMBER}"),
+                format!("Server {name}, with data that no member runs with now,"),
+            ),
             true => (
                 format!("{name}{COPY}"),
                 format!("A second process with the identity of server {name}"),
@@ -162,7 +175,10 @@ impl Node {
                 "{who} has a Raft history that diverges from that of {}, which {leader}: {fork}. They exchange no entries, and each may have writes that the other lacks.",
                 self.config().node_name
             ),
-            remedy: "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside -node=NAME` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
+            remedy: match is_former && server.consensus.has_active_leader() {
+                true => format!("If {name} was stopped, or its data was set aside, this alarm ends within two minutes. Otherwise stop it, and run `agent operator raft set-aside -data-dir=DIR` there before it starts again."),
+                false => "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside -data-dir=DIR` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
+            },
         }
     }
 

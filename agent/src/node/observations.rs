@@ -30,6 +30,8 @@ pub struct ClusterObservations {
     pub owner: Option<String>,
     /// The primary datacenter, if this agent is in another one.
     pub primary: Option<String>,
+    /// Whether this agent has ACLs enabled.
+    pub has_acls: bool,
     /// Without a leader, what each server that answers says about itself.
     pub statuses: Vec<ServerStatus>,
     /// The health of the catalog, from any server.
@@ -114,6 +116,7 @@ impl Node {
             observations.primary = config
                 .is_secondary()
                 .then(|| config.primary_datacenter.clone());
+            observations.has_acls = config.acl.enabled;
             observations.owner = crate::pod::of_process();
             observations.disk_stall = node.env().disk.activity().stall();
             observations.stuck = node.not_live();

@@ -12,12 +12,12 @@ use tests::{Cluster, SERVERS, binary};
 const AGENTS: [&str; 4] = ["A", "B", "C", "D"];
 
 /// A certificate authority, with its files in a folder of its own.
-struct Authority {
+pub(crate) struct Authority {
     folder: PathBuf,
 }
 
 impl Authority {
-    fn new(cluster: &Cluster, name: &str) -> Self {
+    pub(crate) fn new(cluster: &Cluster, name: &str) -> Self {
         let folder = cluster.path(name);
         fs::create_dir(&folder).expect("a new folder");
         let authority = Self { folder };
@@ -35,7 +35,7 @@ impl Authority {
     }
 
     /// A new certificate with its key, in PEM form.
-    fn issue(&self, role: &str, ip: &str) -> (String, String) {
+    pub(crate) fn issue(&self, role: &str, ip: &str) -> (String, String) {
         let output = self.run(&["cert", "create", role, "-additional-ipaddress", ip]);
         let saved: Vec<_> = output
             .lines()
@@ -46,24 +46,24 @@ impl Authority {
         (cert, key)
     }
 
-    fn ca(&self) -> String {
+    pub(crate) fn ca(&self) -> String {
         fs::read_to_string(self.folder.join("consul-agent-ca.pem")).expect("made before")
     }
 }
 
 /// Writes the certificate and key files of an agent.
-fn write_certificate(cluster: &Cluster, name: &str, (cert, key): &(String, String)) {
+pub(crate) fn write_certificate(cluster: &Cluster, name: &str, (cert, key): &(String, String)) {
     fs::write(cluster.path(&format!("{name}.pem")), cert).expect("room");
     fs::write(cluster.path(&format!("{name}-key.pem")), key).expect("room");
 }
 
 /// Writes the CA certificates that all agents trust.
-fn write_authorities(cluster: &Cluster, authorities: &str) {
+pub(crate) fn write_authorities(cluster: &Cluster, authorities: &str) {
     fs::write(cluster.path("ca.pem"), authorities).expect("room");
 }
 
 /// Writes the configuration file of an agent with every TLS check enabled, and returns its path.
-fn write_config(cluster: &Cluster, name: &str) -> String {
+pub(crate) fn write_config(cluster: &Cluster, name: &str) -> String {
     let path = cluster.path(&format!("{name}.hcl"));
     let folder = path.parent().expect("a file").display();
     let text = format!(

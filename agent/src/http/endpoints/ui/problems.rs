@@ -4,6 +4,7 @@
 
 mod alarms;
 mod local;
+mod members;
 mod outage;
 mod servers;
 
@@ -12,7 +13,6 @@ use crate::node::ClusterObservations;
 use crate::tls::expiry::{date, is_due};
 use agent_client::tls::pem::Validity;
 use agent_env::Shortage;
-use agent_gossip::Status;
 use agent_types::diagnosis::Severity::{Critical, Warning};
 use agent_types::diagnosis::{CatalogHealth, Kind, Problem, Step, quote};
 pub(super) use outage::survivor;
@@ -42,7 +42,7 @@ pub(super) fn problems(
         // The remedies of these need a leader, or would take another server away.
         Some(health) => {
             found.extend(servers::problems(observed, health, servers));
-            found.extend(failed_members(observed, servers));
+            found.extend(members::failed(observed, servers));
             found.extend(expiring_root(observed, unix_ms));
         }
     }
@@ -108,11 +108,16 @@ fn expiring_certificates(observed: &ClusterObservations, unix_ms: u64) -> Vec<Pr
     let node = &observed.node;
     let files = observed.certificates.iter().filter_map(|file| {
         let path = file.path.display();
+        // Clients refuse an expired certificate, and so does `agent reload`.
+        let load = match seconds(unix_ms) > file.validity.ends {
+            true => "Load them. If the API has only HTTPS, send SIGHUP to the agent instead:",
+            false => "Load them:",
+        };
         let steps = vec![
             Step::manual(format!(
                 "On {node}, replace `{path}` and its private key with new ones."
             )),
-            Step::agent("Load them:", "reload", &[]),
+            Step::agent(load, "reload", &[]),
         ];
         let name = format!("The TLS certificate {path} of {node}");
         expiring(
@@ -140,28 +145,6 @@ fn expiring_root(observed: &ClusterObservations, unix_ms: u64) -> Option<Problem
     }];
     let name = "The root certificate of the service mesh";
     expiring(Kind::MeshRootExpiry, name, validity, unix_ms, steps)
-}
-
-/// Failed members that are not Raft peers. Those are reported one by one.
-fn failed_members(observed: &ClusterObservations, servers: &[ServerHealth]) -> Option<Problem> {
-    let failed = observed.members.iter();
-    let failed = failed.filter(|member| member.status == Status::Failed);
-    let others = failed.filter(|member| servers.iter().all(|server| server.id != member.id));
-    let names: Vec<&str> = others.map(|member| member.name.as_str()).collect();
-    let (what, start) = match names[..] {
-        [] => return None,
-        [only] => (
-            format!("Member {only} has failed."),
-            format!("Start the agent on {only} again."),
-        ),
-        _ => (
-            format!("{} members have failed: {}.", names.len(), list(&names)),
-            "Start their agents again.".to_owned(),
-        ),
-    };
-    let mut steps = vec![Step::manual(start)];
-    steps.extend(names.iter().take(NAMES_MAX).map(|name| force_leave(name)));
-    Some(Problem::new(Kind::FailedMembers, Warning, what, steps))
 }
 
 /// A step that makes the agent on `node` leave, and no other that the shell's address may point to.

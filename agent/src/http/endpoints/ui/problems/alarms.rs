@@ -34,7 +34,7 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
                 alarm.node,
                 address.ip()
             ))],
-            Cause::Join(address, outsider) => refused_join(*address, outsider.as_ref()),
+            Cause::Join(address, outsider) => refused_join(observed, *address, outsider.as_ref()),
             Cause::Unknown => vec![Step::manual(&alarm.remedy)],
         };
         Problem::new(kind, severity, &alarm.what, steps)
@@ -61,7 +61,11 @@ fn replace_data(alarm: &Alarm, node: &str) -> Vec<Step> {
     ]
 }
 
-fn refused_join(address: SocketAddr, outsider: Option<&Outsider>) -> Vec<Step> {
+fn refused_join(
+    observed: &ClusterObservations,
+    address: SocketAddr,
+    outsider: Option<&Outsider>,
+) -> Vec<Step> {
     let mut steps = vec![Step::manual(
         "If both clusters are meant to exist, correct the join address, and skip the other steps.",
     )];
@@ -74,7 +78,13 @@ fn refused_join(address: SocketAddr, outsider: Option<&Outsider>) -> Vec<Step> {
             Step::manual(format!(
                 "{node} has probably formed a cluster of its own by mistake. Remove `bootstrap` from its flags and configuration."
             )),
-            set_aside("Writes that only it has are given up.", node),
+            // Its cluster has other tokens, or none.
+            match observed.has_acls {
+                true => Step::manual(format!(
+                    "Writes that only it has are given up. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
+                )),
+                false => set_aside("Writes that only it has are given up.", node),
+            },
             Step::manual(format!("Start the agent on {node} again.")),
         ]),
         Some(Outsider::Stray { node, .. }) => steps.push(give_up(&format!(
@@ -82,11 +92,15 @@ fn refused_join(address: SocketAddr, outsider: Option<&Outsider>) -> Vec<Step> {
         ))),
         None => steps.push(give_up("Decide which cluster to give up.")),
     }
-    steps.push(Step::agent(
-        "Join the two:",
-        "join",
-        &[&address.to_string()],
-    ));
+    // An agent that has given up its cluster has no server that knows a token.
+    let join = match observed.has_acls {
+        true => format!(
+            "Join the two. If {} has given up its cluster, it accepts no token: restart it with `retry_join = [\"{address}\"]`. Otherwise:",
+            observed.node
+        ),
+        false => "Join the two:".to_owned(),
+    };
+    steps.push(Step::agent(join, "join", &[&address.to_string()]));
     steps
 }
 

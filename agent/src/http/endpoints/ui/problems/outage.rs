@@ -250,7 +250,10 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
     } else if down.iter().any(has_cluster) {
         (
             format!("no server with data is alive: {}", names(&down)),
-            format!("Start {} again with their data directories.", names(&down)),
+            format!(
+                "Start {} again with their data directories. If they are permanently lost, form a new cluster, restore a snapshot, and set `retry_join` of this agent to the new servers.",
+                names(&down)
+            ),
         )
     } else if let Some(expected) = expected {
         (

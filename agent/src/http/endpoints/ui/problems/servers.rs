@@ -29,6 +29,18 @@ pub(super) fn problems(
     found
 }
 
+/// The setting with which an agent joins the healthy servers other than `except`.
+pub(super) fn retry_join(
+    observed: &ClusterObservations,
+    servers: &[ServerHealth],
+    except: &str,
+) -> String {
+    let others = servers.iter().filter(|s| s.healthy && s.name != except);
+    let members = others.filter_map(|server| member(observed, server.id));
+    let addresses: Vec<_> = members.map(|one| format!("\"{}\"", one.addr)).collect();
+    format!("`retry_join = [{}]`", addresses.join(", "))
+}
+
 fn warning(kind: Kind, what: String, steps: Vec<Step>) -> Problem {
     Problem::new(kind, Severity::Warning, what, steps)
 }
@@ -106,21 +118,10 @@ impl Cluster<'_> {
         (!names.is_empty()).then(|| Step::manual(text))
     }
 
-    /// The setting with which an agent joins the healthy servers other than `except`.
-    fn retry_join(&self, except: &str) -> String {
-        let others = self
-            .servers
-            .iter()
-            .filter(|s| s.healthy && s.name != except);
-        let members = others.filter_map(|server| member(self.observed, server.id));
-        let addresses: Vec<_> = members.map(|one| format!("\"{}\"", one.addr)).collect();
-        format!("`retry_join = [{}]`", addresses.join(", "))
-    }
-
     fn add_server(&self) -> Step {
         Step::manual(format!(
-            "Start one more server, with an empty data directory and {}.",
-            self.retry_join("")
+            "Start one more server, configured like the others but without `bootstrap`, with an empty data directory and {}.",
+            retry_join(self.observed, self.servers, "")
         ))
     }
 
@@ -166,7 +167,7 @@ impl Cluster<'_> {
                     leave(format!("On {name}, stop the server gracefully:"), name),
                     Step::manual(format!(
                         "Start the agent on {name} again, without `bootstrap` and with {}.",
-                        self.retry_join(name)
+                        retry_join(self.observed, self.servers, name)
                     )),
                 ],
             };

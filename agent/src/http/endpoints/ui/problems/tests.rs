@@ -8,7 +8,7 @@ use crate::leader::autopilot::ClusterHealth;
 use crate::node::{Cause, Obstacle, ObstacleKind};
 use crate::rpc::ServerStatus;
 use crate::tls::expiry::CertificateFile;
-use agent_gossip::{Member, Tags};
+use agent_gossip::{Member, Status, Tags};
 use agent_state::CaRoot;
 use agent_types::alarm::{Alarm, AlarmKind};
 use agent_types::diagnosis::Severity;
@@ -142,7 +142,7 @@ type Row = (fn(&mut Cluster), Severity, &'static str, &'static str);
 fn each_problem_has_a_remedy() {
     use Severity::{Critical, Warning};
     #[rustfmt::skip]
-    let rows: [Row; 20] = [
+    let rows: [Row; 22] = [
         (|c| c.without_leader(), Critical, "an election is under way, with 3 of 3 voters alive.", "Wait a few seconds"),
         (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Left); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`agent join 127.0.0.3:8301`"),
         (|c| { c.without_leader(); c.servers.clear(); c.observed.members.clear(); }, Critical, "this agent knows no server", "`agent join`"),
@@ -161,6 +161,8 @@ fn each_problem_has_a_remedy() {
         (|c| { c.member(2).tags.insert("release", "0.10.0"); c.member(3).tags.insert("release", "0.9.1"); }, Warning, "0.2.0 or older on s1; 0.9.1 on s3; 0.10.0 on s2.", "Install 0.10.0 on s1, s3,"),
         (|c| c.observed.certificates = certificate(NOW + 29 * DAY), Warning, "The TLS certificate /etc/a.pem of s1 expires at 1972-10-26T00:00:00Z.", "`agent reload`"),
         (|c| c.observed.certificates = certificate(NOW - DAY), Critical, "The TLS certificate /etc/a.pem of s1 expired at 1972-09-26T00:00:00Z.", "`agent reload`"),
+        (|c| c.observed.certificates = certificate(NOW - DAY), Critical, "expired at", "send SIGHUP"),
+        (|c| { c.lose(3, Status::Failed); c.servers.pop(); }, Warning, "Member s3 has failed.", "On s3, run `agent operator raft set-aside -data-dir=DIR` first"),
         (|c| c.observed.roots = roots(NOW + DAY), Warning, "The root certificate of the service mesh expires at", "`agent connect ca rotate`"),
         (|c| { c.observed.owner = Some("ns/demo".to_owned()); c.lose(2, Status::Failed); }, Warning, "Server s2 has failed", "`kubectl consulcluster status demo --namespace ns`"),
     ];
