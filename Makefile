@@ -104,7 +104,7 @@ test-all: lint docs test
 test-local: prepare
 	$(TIMED) step "build programs" $(CARGO) build $(PROGRAMS)
 	$(TIMED) step "build tests" $(CARGO) test --workspace --locked --tests --no-run
-	CARGO=$(CARGO) $(TIMED) step "build release 0.2.0" tests/releases/build 0.2.0
+	CARGO=$(CARGO) $(TIMED) step "build release 0.3.0" tests/releases/build 0.3.0
 	tests/simulation/bugs/run check
 	$(call needs,test test-all test-kube,nice -n 19 tests/kube/testbed tools >/dev/null 2>&1 &)
 	$(CARGO) test --workspace --locked --tests $(RUNNER) -- $(TEST_OPTIONS)

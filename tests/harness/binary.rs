@@ -13,6 +13,9 @@ fn folder() -> PathBuf {
         .to_owned()
 }
 
+/// The release before this one, which `make test` builds.
+pub const LAST_RELEASE: &str = "0.3.0";
+
 /// Path of the agent of an earlier release.
 ///
 /// # Panics

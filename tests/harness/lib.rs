@@ -23,7 +23,7 @@ mod wait;
 
 pub use address::AddressBlock;
 pub use agent::{Agent, Output, copy_data, run};
-pub use binary::{binary, released_agent};
+pub use binary::{LAST_RELEASE, binary, released_agent};
 pub use cluster::{Cluster, SERVERS};
 pub use dns::{resolve, resolve_at};
 pub use envoy::{

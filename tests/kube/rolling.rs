@@ -66,10 +66,10 @@ fn writes_fail_only_at_the_server_that_is_replaced() {
     rules.finish();
 }
 
-/// Forms a cluster with the agents of release 0.2.0, and lets the operator replace them with today's under load. Returns the
+/// Forms a cluster with the agents of release 0.3.0, and lets the operator replace them with today's under load. Returns the
 /// new spec.
 fn upgrade_agents(env: &TestEnv) -> (Value, Writers) {
-    let mut spec = json!({"servers": 3, "image": "localhost/agent:0.2.0"});
+    let mut spec = json!({"servers": 3, "image": "localhost/agent:0.3.0"});
     env.apply("c", spec.clone());
     env.wait_ready("c");
     let writers = Writers::start(&env.kube, &env.namespace, "c", 3);
@@ -93,11 +93,11 @@ fn agents_of_the_release_before_are_upgraded() {
     rules.finish();
 }
 
-/// The operator of release 0.2.0 upgrades the agents. After that, today's operator takes over.
+/// The operator of release 0.3.0 upgrades the agents. After that, today's operator takes over.
 #[test]
 fn the_operator_of_the_release_before_is_upgraded_after_the_agents() {
     let options = Options {
-        helm: vec!["--set".into(), "image.tag=0.2.0".into()],
+        helm: vec!["--set".into(), "image.tag=0.3.0".into()],
         ..Default::default()
     };
     let env = TestEnv::with("operator-last", &options);

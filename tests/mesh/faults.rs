@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::{Api, Backend, Client, Instance, Mesh, SERVERS, released_agent};
+use tests::{Api, Backend, Client, Instance, LAST_RELEASE, Mesh, SERVERS, released_agent};
 
 use crate::common::{client_as, rotate_ca, serials, unless_consul, upstreams, wait_until};
 
@@ -151,7 +151,7 @@ fn sidecars_work_while_the_servers_are_of_the_last_release() {
         return;
     }
     let mut mesh = Mesh::new();
-    mesh.cluster["A"].set_program(&released_agent("0.2.0"));
+    mesh.cluster["A"].set_program(&released_agent(LAST_RELEASE));
     mesh.cluster["A"].start(&[
         "-server",
         "-bootstrap",

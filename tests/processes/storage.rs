@@ -3,6 +3,7 @@
 mod full_disk;
 mod kill9;
 mod raft_recovery;
+mod restore;
 mod rollback;
 mod s3;
 mod shortages;

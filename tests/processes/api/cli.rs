@@ -7,7 +7,9 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use serde_json::Value;
-use tests::{Cluster, Process, SERVERS, Signal, binary, eventually, released_agent, run};
+use tests::{
+    Cluster, LAST_RELEASE, Process, SERVERS, Signal, binary, eventually, released_agent, run,
+};
 
 /// The followers, and the leader.
 fn roles(cluster: &Cluster) -> (Vec<&'static str>, String) {
@@ -89,6 +91,7 @@ fn a_snapshot_has_the_format_that_its_client_reads_and_each_is_restored() {
     let go = "User-Agent: Go-http-client/1.1\r\n";
     for (query, header, is_container) in [
         ("", go, true),
+        // As the command line of release 0.2.0 asks, which cannot read the container.
         ("", "", false),
         ("?format=plain", go, false),
         ("?format=consul", "", true),
@@ -112,9 +115,9 @@ fn a_snapshot_has_the_format_that_its_client_reads_and_each_is_restored() {
     assert_eq!(a.get("/v1/snapshot?format=zip").status, 400);
 
     let address = format!("-http-addr={}", a.http().address);
-    let mut save = Command::new(released_agent("0.2.0"));
+    let mut save = Command::new(released_agent(LAST_RELEASE));
     save.args(["snapshot", "save", &address, &file]);
-    let mut save = Process::start("0.2.0", save);
+    let mut save = Process::start(LAST_RELEASE, save);
     assert!(save.wait().success(), "{}", save.stderr());
 }
 

@@ -1,6 +1,6 @@
 //! Problems of a cluster that has a leader.
 
-use tests::{Cluster, SERVERS, released_agent};
+use tests::{Cluster, LAST_RELEASE, SERVERS, released_agent};
 
 use super::{put, servers, status, wait_for_kinds, wait_for_problem};
 
@@ -52,10 +52,11 @@ fn the_first_server_is_restarted_without_its_flag() {
 #[test]
 fn an_upgrade_can_be_followed() {
     let mut cluster = Cluster::new();
-    cluster["C"].set_program(&released_agent("0.2.0"));
+    cluster["C"].set_program(&released_agent(LAST_RELEASE));
     cluster.form();
     let own = env!("CARGO_PKG_VERSION");
-    let remedy = wait_for_problem(&cluster, "A", "mixed-releases", "0.2.0 or older on C");
+    let older = format!("{LAST_RELEASE} on C");
+    let remedy = wait_for_problem(&cluster, "A", "mixed-releases", &older);
     assert!(
         remedy.problem["Remedy"]
             .as_str()
@@ -67,9 +68,10 @@ fn an_upgrade_can_be_followed() {
         .lines()
         .filter_map(|line| line.split(' ').next_back())
         .collect();
-    assert_eq!(releases, ["Release", own, own, "-"]);
+    assert_eq!(releases, ["Release", own, own, LAST_RELEASE]);
     let older = cluster["C"].cli(&["status"]);
-    assert!(older.stdout.contains("consulcluster 0.2.0"), "{older:?}");
+    let release = format!("consulcluster {LAST_RELEASE}");
+    assert!(older.stdout.contains(&release), "{older:?}");
 
     cluster["C"].kill();
     cluster["C"].set_program(&tests::binary("agent"));

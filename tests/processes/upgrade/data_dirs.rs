@@ -16,8 +16,11 @@ const CONFIG: &str = r#"{"raft_snapshot_threshold": 100, "raft_trailing_logs": 2
 /// The history of the servers, which a restore does not replace.
 const HISTORY: &str = "/v1/internal/ui/cluster#/History";
 
+/// The cluster whose snapshot was restored. It is kept with the epochs, outside the state.
+const RESTORED_FROM: &str = "/v1/agent/self#/Member/Tags/restored_from";
+
 /// Requests whose answers are recorded, each with the JSON pointer of the part that does not change with time.
-const RECORDED: [&str; 18] = [
+const RECORDED: [&str; 31] = [
     "/v1/catalog/node/in-snapshot",
     "/v1/catalog/node/in-log",
     "/v1/health/node/in-snapshot",
@@ -25,6 +28,18 @@ const RECORDED: [&str; 18] = [
     "/v1/config/service-defaults",
     "/v1/config/service-intentions",
     "/v1/config/rate-limit",
+    "/v1/config/proxy-defaults",
+    "/v1/config/mesh",
+    "/v1/config/service-resolver",
+    "/v1/config/service-splitter",
+    "/v1/config/service-router",
+    "/v1/config/ingress-gateway",
+    "/v1/config/terminating-gateway",
+    "/v1/config/api-gateway",
+    "/v1/config/http-route",
+    "/v1/config/jwt-provider",
+    "/v1/catalog/gateway-services/in-snapshot-exit",
+    "/v1/discovery-chain/in-log#/Chain/Targets",
     "/v1/query",
     "/v1/acl/policy/name/in-snapshot",
     "/v1/acl/policy/name/in-log",
@@ -36,6 +51,7 @@ const RECORDED: [&str; 18] = [
     "/v1/connect/ca/roots#/ActiveRootID",
     "/v1/connect/ca/configuration#/Config",
     HISTORY,
+    RESTORED_FROM,
 ];
 
 /// The expected contents of a data folder.
@@ -206,6 +222,25 @@ fn data_dirs_of_every_release_open_with_all_data() {
 }
 
 #[test]
+fn clients_of_every_release_keep_their_cluster_and_their_services() {
+    let mut releases = releases();
+    releases.retain(|release| release.join("client").exists());
+    assert!(!releases.is_empty());
+    for release in releases {
+        println!("{}", release.display());
+        let mut cluster = Cluster::new();
+        copy(&release.join("client"), &cluster["B"].data);
+        cluster["B"].start(&[]);
+        cluster["B"].wait_until_up();
+        let member_of = answer(&cluster["B"], "/v1/agent/self#/Member/Tags/member_of");
+        assert_eq!(member_of, expected(&release).cluster);
+        assert_eq!(answer(&cluster["B"], "/v1/agent/services#/web/Port"), 81);
+        let sidecar = "/v1/agent/services#/web-sidecar-proxy/Proxy/LocalServicePort";
+        assert_eq!(answer(&cluster["B"], sidecar), 81);
+    }
+}
+
+#[test]
 fn snapshots_of_every_release_are_restored_with_all_data() {
     for release in releases() {
         println!("{}", release.display());
@@ -225,6 +260,7 @@ fn snapshots_of_every_release_are_restored_with_all_data() {
         assert_eq!(contents(&cluster["A"]), expected);
         let mut answers = recorded_answers(&release);
         answers.remove(HISTORY);
+        answers.remove(RESTORED_FROM);
         answers.values_mut().for_each(remove_indexes);
         assert_answers(&cluster["A"], &answers);
     }
@@ -269,6 +305,20 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
         json!({"Kind": "service-defaults", "Name": name, "Protocol": "http"}),
         json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": "web", "Action": "allow"}]}),
         json!({"Kind": "rate-limit", "Name": "global", "Config": {"ReadRate": 100_000, "WriteRate": 100_000}}),
+        json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "local"}}),
+        json!({"Kind": "mesh", "TransparentProxy": {"MeshDestinationsOnly": true}}),
+        json!({"Kind": "service-resolver", "Name": name, "ConnectTimeout": "7s",
+            "Subsets": {"v1": {"Filter": "Service.Meta.version == v1"}}}),
+        json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 90}, {"Weight": 10, "ServiceSubset": "v1"}]}),
+        json!({"Kind": "service-router", "Name": name,
+            "Routes": [{"Match": {"HTTP": {"PathPrefix": "/v1"}}, "Destination": {"ServiceSubset": "v1"}}]}),
+        json!({"Kind": "ingress-gateway", "Name": format!("{name}-ingress"), "TLS": {"Enabled": true},
+            "Listeners": [{"Port": 8443, "Protocol": "http", "Services": [{"Name": name}]}]}),
+        json!({"Kind": "terminating-gateway", "Name": format!("{name}-exit"), "Services": [{"Name": "legacy", "SNI": name}]}),
+        json!({"Kind": "api-gateway", "Name": format!("{name}-api"), "Listeners": [{"Name": "l", "Port": 8080, "Protocol": "http"}]}),
+        json!({"Kind": "http-route", "Name": name, "Parents": [{"Name": format!("{name}-api")}],
+            "Rules": [{"Services": [{"Name": name}]}]}),
+        json!({"Kind": "jwt-provider", "Name": name, "Issuer": name, "JSONWebKeySet": {"Local": {"JWKS": "eyJrZXlzIjpbXX0="}}}),
     ] {
         put("/v1/config", entry);
     }
@@ -294,6 +344,40 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
     );
 }
 
+/// Restores the snapshot of another cluster into A, and restarts it, so that its epochs have a restore and two terms.
+fn write_epochs(cluster: &mut Cluster, program: &Path) {
+    let file = cluster.path("other.snap").display().to_string();
+    cluster["C"].set_program(program);
+    cluster["C"].start(&["-server", "-bootstrap"]);
+    wait_until_set_up(&cluster["C"]);
+    cluster["C"].cli(&["snapshot", "save", &file]).success();
+    cluster["C"].kill();
+    cluster["A"].cli(&["snapshot", "restore", &file]).success();
+    cluster["A"].kill();
+    cluster["A"].start(&["-server"]);
+    wait_until_set_up(&cluster["A"]);
+}
+
+/// Lets a client with a service join A, and copies its data folder as it is when the client is killed.
+fn write_client(cluster: &mut Cluster, program: &Path, to: &Path) {
+    let (a, id) = (cluster.address("A"), contents(&cluster["A"]).cluster);
+    cluster["B"].set_program(program);
+    cluster["B"].start(&["-retry-join", &a]);
+    cluster["B"].wait_for_leader();
+    let service = r#"{"Name": "web", "Port": 81, "Connect": {"SidecarService": {}}}"#;
+    let registered = cluster["B"]
+        .http()
+        .put("/v1/agent/service/register", service);
+    assert_eq!(registered.expect("an answer").status, 200);
+    eventually("the client has stored its cluster", || {
+        let stored = fs::read(cluster["B"].data.join("serf/local.snapshot")).unwrap_or_default();
+        let stored = String::from_utf8_lossy(&stored).into_owned();
+        stored.contains(&id).then_some(()).ok_or(stored)
+    });
+    cluster["B"].kill();
+    copy(&cluster["B"].data, to);
+}
+
 /// Makes the data folder and the snapshot of the release that `DATA_DIR_OF` names, with that release's agent.
 #[test]
 #[ignore = "changes the source tree: for releases"]
@@ -307,8 +391,9 @@ fn make_the_data_dir_of_a_release() {
     let mut cluster = cluster_for(&folder);
     cluster["A"].set_program(&binary);
     cluster["A"].start(&["-server", "-bootstrap"]);
+    wait_until_set_up(&cluster["A"]);
+    write_epochs(&mut cluster, &binary);
     let agent = &cluster["A"];
-    wait_until_set_up(agent);
     write_rows(agent, "in-snapshot", 384);
     for number in 0..150 {
         agent.put(&format!("/v1/kv/k/{number}"), &format!("value {number}"));
@@ -335,12 +420,17 @@ fn make_the_data_dir_of_a_release() {
     let contents = contents(agent);
     assert_eq!(contents.locks.len(), 1);
     let answers = BTreeMap::from(RECORDED.map(|request| (request, answer(agent, request))));
+    assert!(!answers.values().any(Value::is_null), "{answers:#?}");
     let text = serde_json::to_string_pretty(&answers).expect("plain data");
     fs::write(folder.join("answers.json"), text + "\n").expect("a writable folder");
     let file = folder.join("state.snap").display().to_string();
     agent.cli(&["snapshot", "save", &file]).success();
     cluster["A"].kill();
     copy(&cluster["A"].data, &folder.join("data"));
+    // After the copy, so that the server of a test looks for no client.
+    cluster["A"].start(&["-server"]);
+    wait_until_set_up(&cluster["A"]);
+    write_client(&mut cluster, &binary, &folder.join("client"));
     for entry in fs::read_dir(folder.join("data/raft/wal")).expect("a log") {
         let path = entry.expect("a readable folder").path();
         // Log files are filled with zeros in advance. The zeros need not be kept.

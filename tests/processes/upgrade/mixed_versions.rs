@@ -9,11 +9,9 @@ use std::thread::{self, JoinHandle, sleep};
 use std::time::Duration;
 
 use tests::{
-    Agent, Cluster, DEADLINE, Http, SERVERS, Signal, WriteResults, binary, eventually,
-    released_agent,
+    Agent, Cluster, DEADLINE, Http, LAST_RELEASE, SERVERS, Signal, WriteResults, binary,
+    eventually, released_agent,
 };
-
-const RELEASE: &str = "0.2.0";
 
 /// So little of the log is kept that a server which was stopped gets a snapshot from a leader of the other version.
 const SHORT_LOG: &str = r#"{"raft_snapshot_threshold": 200, "raft_trailing_logs": 10}"#;
@@ -168,7 +166,7 @@ fn version(agent: &Agent) -> String {
 
 #[test]
 fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
-    let (old, new) = (released_agent(RELEASE), binary("agent"));
+    let (old, new) = (released_agent(LAST_RELEASE), binary("agent"));
     let mut cluster = Cluster::new();
     let config = cluster.path("config.json");
     fs::write(&config, SHORT_LOG).expect("a writable folder");
@@ -202,7 +200,7 @@ fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
     client.put(&format!("/v1/kv/lock?acquire={session}"), "held");
 
     let writers = Writers::start(&cluster.http_clients(&SERVERS));
-    let released = format!("agent {RELEASE}");
+    let released = format!("agent {LAST_RELEASE}");
     for (program, round) in [(&new, "up"), (&old, "down"), (&new, "up again")] {
         cluster["D"].put("/v1/kv/round", "begins");
         let changes = ["D", "E"].map(|name| wait_for_change(&cluster[name], "round"));

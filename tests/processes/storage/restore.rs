@@ -1,0 +1,110 @@
+//! Saving a snapshot during an outage, and restoring it into new servers.
+
+use std::fs;
+
+use tests::{Cluster, DEADLINE, LAST_RELEASE, SERVERS, released_agent};
+
+/// Whether a server has data that the last release could not read.
+fn has_index_offset(cluster: &Cluster, name: &str) -> bool {
+    let formats = &cluster[name].json("/v1/agent/self")["Stats"];
+    formats.to_string().contains("ft_index_offset")
+}
+
+#[test]
+fn watchers_of_a_lost_cluster_see_each_restore_and_the_writes_after_it() {
+    let mut cluster = Cluster::new();
+    let file = cluster.path("state.snap").display().to_string();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    cluster["A"].put("/v1/kv/k", "saved");
+    cluster["A"].cli(&["snapshot", "save", &file]).success();
+    cluster["A"].cli(&["snapshot", "restore", &file]).success();
+    assert!(!has_index_offset(&cluster, "A"));
+
+    for (lost, new) in [("A", "B"), ("B", "C")] {
+        for _ in 0..50 {
+            cluster[lost].put("/v1/kv/k", "lost");
+        }
+        let seen = cluster[lost].get("/v1/kv/k").index();
+        cluster[lost].kill();
+        cluster[new].start(&["-server", "-bootstrap"]);
+        cluster[new].wait_for_leader();
+        cluster[new].cli(&["snapshot", "restore", &file]).success();
+        assert!(has_index_offset(&cluster, new));
+        let restored = cluster[new].get("/v1/kv/k?raw");
+        assert!(restored.index() > seen, "{} after {seen}", restored.index());
+        assert_eq!(restored.text(), "saved");
+
+        cluster[new].kill();
+        cluster[new].start(&["-server"]);
+        cluster[new].wait_for_leader();
+        cluster[new].put("/v1/kv/k", "later");
+        let watch = format!("/v1/kv/k?raw&wait=10m&index={}", restored.index());
+        let changed = cluster[new]
+            .http()
+            .request_within(DEADLINE, "GET", &watch, b"");
+        assert_eq!(changed.expect("a response").text(), "later");
+    }
+}
+
+#[test]
+fn a_server_of_the_last_release_applies_a_restore_of_a_cluster_with_raised_indexes() {
+    let mut cluster = Cluster::new();
+    let file = cluster.path("state.snap").display().to_string();
+    for name in ["D", "E"] {
+        cluster[name].start(&["-server", "-bootstrap"]);
+        cluster[name].wait_for_leader();
+    }
+    cluster["D"].put("/v1/kv/k", "saved");
+    cluster["D"].cli(&["snapshot", "save", &file]).success();
+    cluster["E"].cli(&["snapshot", "restore", &file]).success();
+    cluster["E"].cli(&["snapshot", "save", &file]).success();
+
+    cluster["C"].set_program(&released_agent(LAST_RELEASE));
+    cluster.form();
+    cluster["A"].cli(&["snapshot", "restore", &file]).success();
+    cluster["A"].wait_for_line("Indexes may be lower after this restore");
+    cluster.wait_until_equal(&SERVERS);
+    assert_eq!(cluster["C"].value("k", "stale").as_deref(), Some("saved"));
+    assert!(!has_index_offset(&cluster, "A"));
+}
+
+#[test]
+fn a_restarted_survivor_saves_its_state_and_a_server_without_data_does_not() {
+    let mut cluster = Cluster::formed();
+    let file = cluster.path("state.snap").display().to_string();
+    let leader = cluster.leader_among(&SERVERS);
+    let survivor = SERVERS
+        .into_iter()
+        .find(|name| *name != leader)
+        .expect("a follower");
+    // The second write takes the commit of the first to the disk.
+    for key in ["k", "next"] {
+        cluster["A"].put(&format!("/v1/kv/{key}"), "saved");
+        cluster.wait_until_equal(&SERVERS);
+    }
+    for name in SERVERS {
+        cluster[name].kill();
+    }
+    cluster[survivor].start(&["-server"]);
+    cluster[survivor].wait_until_up();
+    let peers = cluster[survivor]
+        .cli(&["operator", "raft", "list-peers", "-stale"])
+        .success();
+    assert_eq!(peers.matches("follower").count(), 3, "{peers}");
+    cluster[survivor]
+        .cli(&["snapshot", "save", "-stale", &file])
+        .success();
+
+    cluster["D"].start(&["-server"]);
+    cluster["D"].wait_until_up();
+    let empty = cluster.path("empty.snap");
+    let save = ["snapshot", "save", "-stale", &empty.display().to_string()];
+    cluster["D"].cli(&save).failure();
+    assert!(fs::metadata(&empty).is_err());
+
+    cluster["E"].start(&["-server", "-bootstrap"]);
+    cluster["E"].wait_for_leader();
+    cluster["E"].cli(&["snapshot", "restore", &file]).success();
+    assert_eq!(cluster["E"].value("k", "").as_deref(), Some("saved"));
+}
