@@ -63,7 +63,14 @@ fn obstacle(
     let alive: BTreeSet<RaftId> = alive.filter_map(|m| Some(peer_of(m)?.0)).collect();
     let describe = |id: &RaftId| match status.peers.get(id) {
         Some(peer) => format!("{} ({})", peer.name, peer.addr),
-        None => id.to_string(),
+        None => {
+            let mut servers = members.iter().filter_map(|member| peer_of(member));
+            let found = servers.find(|(other, _)| other == id);
+            found.map_or_else(
+                || format!("the server with Raft ID {id}"),
+                |(_, peer)| peer.name,
+            )
+        }
     };
     // Then this server falls behind, too, although the others may well have a leader.
     if !blocked.is_empty() {

@@ -195,7 +195,7 @@ impl Server {
     fn has_state(&self) -> bool {
         let status = self.consensus.status();
         self.shared.load().cluster_id().is_some()
-            && (status.voters.contains(&status.id) || self.consensus.last_contact().is_some())
+            && (status.voters.contains(&status.id) || self.consensus.state_age().is_some())
     }
 
     /// Encodes the current state on a blocking thread.

@@ -17,7 +17,7 @@ pub(super) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
 /// Interval at which a server looks whether it has a leader. One task does that for all queries, which so need no timer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Since when a server has had no leader with a quorum. It is sent again at each check for as long as that lasts.
+/// Since when a server has not kept up with a leader that has a quorum. It is sent again at each check while that lasts.
 #[derive(Default)]
 pub(in crate::node) struct LeaderlessSince(watch::Sender<Option<Instant>>);
 
@@ -29,8 +29,8 @@ impl Node {
         };
         loop {
             sleep(CHECK_INTERVAL).await;
-            let has_leader = server.consensus.has_active_leader();
-            let silence = server.consensus.last_contact().unwrap_or_default();
+            let has_leader = server.keeps_up_with_leader();
+            let silence = server.consensus.state_age().unwrap_or_default();
             let now = Instant::now();
             server.leaderless_since.0.send_if_modified(|since| {
                 let last_contact = now.checked_sub(silence).unwrap_or(now);
@@ -64,10 +64,15 @@ impl Server {
         }))
     }
 
+    /// Heartbeats alone do not show that: a follower with a stalled disk gets them too.
+    fn keeps_up_with_leader(&self) -> bool {
+        let age = self.consensus.state_age();
+        self.consensus.has_active_leader() && age.is_some_and(|age| age <= LEADERLESS_TIME_MAX)
+    }
+
     async fn until_cut_off(&self, limit: Duration) {
         let is_cut_off = |since: &Option<Instant>| {
-            since.is_some_and(|since| since.elapsed() > limit)
-                && !self.consensus.has_active_leader()
+            since.is_some_and(|since| since.elapsed() > limit) && !self.keeps_up_with_leader()
         };
         // The sender is part of `self`, so this cannot fail.
         let _ = self
