@@ -144,7 +144,7 @@ fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
     // B is started against that advice, and then repaired.
     let join = remedy.retry_join(2);
     cluster["B"].start(&["-server", &join]);
-    let diverged = wait_for_problem(&cluster, ("B", ROOT), "set-aside -node=B");
+    let diverged = wait_for_problem(&cluster, ("B", ROOT), "give up that of B");
     diverged.run(&cluster, 1).success();
     cluster["B"].wait_for_exit();
     set_aside(&cluster, &remedy, 1, "C");
@@ -159,6 +159,13 @@ fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
                 .is_some_and(|what| what.starts_with("Server B, with data"))
                 && one["Steps"][0]["Command"] == ""
         };
+        for alarm in problems
+            .iter()
+            .filter(|one| one["Kind"] == "diverged-history")
+        {
+            let what = alarm["What"].as_str().unwrap_or_default();
+            assert!(what.starts_with("Server B"), "{alarm}");
+        }
         problems.iter().all(is_over).then_some(())
     });
     wait_until_well(&cluster, "C");
