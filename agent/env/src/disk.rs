@@ -41,6 +41,10 @@ pub trait Disk: Send + Sync {
     fn sync_latency(&self) -> Duration {
         Duration::ZERO
     }
+    /// Whether a simulated disk completes no sync at the moment. Never on a real disk, where the call itself blocks.
+    fn is_sync_suspended(&self) -> bool {
+        false
+    }
 
     /// What the disk is doing. Never blocks. Empty unless the disk records its calls, as [`MonitoredDisk`] does.
     fn activity(&self) -> DiskActivity {
@@ -91,6 +95,20 @@ pub fn write_atomic(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<
     file.sync_data()?;
     disk.rename(temporary, path)?;
     disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
+}
+
+/// Waits for as long as a sync would block on a simulated disk, whose own calls return at once. Call it before work
+/// that syncs on a separate thread in production. On a real disk it returns at once, and needs no runtime.
+pub async fn simulate_sync_delay(disk: &dyn Disk) {
+    /// Short against every timeout of Raft.
+    const POLL_INTERVAL: Duration = Duration::from_millis(20);
+    let latency = disk.sync_latency();
+    if !latency.is_zero() {
+        tokio::time::sleep(latency).await;
+    }
+    while disk.is_sync_suspended() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// The machine's file systems.

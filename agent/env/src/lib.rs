@@ -24,7 +24,10 @@ mod unfinished_file;
 pub use backoff::{Backoff, with_jitter};
 pub use clock::{Clock, SystemClock};
 pub use descriptors::{DescriptorPermit, DescriptorUse, Descriptors, raise_descriptor_limit};
-pub use disk::{Disk, DiskActivity, File, MonitoredDisk, PendingCall, RealDisk, write_atomic};
+pub use disk::{
+    Disk, DiskActivity, File, MonitoredDisk, PendingCall, RealDisk, simulate_sync_delay,
+    write_atomic,
+};
 pub use file_lock::FileLock;
 pub use memory::{Keep, MemoryDisk};
 pub use net::{BoxStream, Datagrams, Listener, Net, RealNet, Stream, connect_to_host};

@@ -16,7 +16,8 @@ mod content;
 ///
 /// Clones share the same disk. Tests inject faults with [`MemoryDisk::crash`], [`MemoryDisk::cut_power_after`],
 /// [`MemoryDisk::fail_next_sync`], [`MemoryDisk::set_capacity`], [`MemoryDisk::corrupt`], [`MemoryDisk::copy`],
-/// [`MemoryDisk::set_out_of_descriptors`] and [`MemoryDisk::set_sync_latency`]. Runs of zeros take no memory.
+/// [`MemoryDisk::set_out_of_descriptors`], [`MemoryDisk::set_sync_latency`] and [`MemoryDisk::set_sync_suspended`].
+/// Runs of zeros take no memory.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     inner: Arc<Mutex<Inner>>,
@@ -46,6 +47,7 @@ struct Inner {
     fail_next_sync: Option<io::ErrorKind>,
     capacity: Option<u64>,
     sync_latency: Duration,
+    sync_suspended: bool,
     out_of_descriptors: bool,
 }
 
@@ -298,6 +300,11 @@ impl MemoryDisk {
         self.lock().sync_latency = latency;
     }
 
+    /// Stalls the disk, or ends the stall, see [`Disk::is_sync_suspended`].
+    pub fn set_sync_suspended(&self, suspended: bool) {
+        self.lock().sync_suspended = suspended;
+    }
+
     /// Flips all bits of one byte, on the medium and in memory.
     ///
     /// # Errors
@@ -435,6 +442,10 @@ impl Disk for MemoryDisk {
 
     fn sync_latency(&self) -> Duration {
         self.lock().sync_latency
+    }
+
+    fn is_sync_suspended(&self) -> bool {
+        self.lock().sync_suspended
     }
 }
 

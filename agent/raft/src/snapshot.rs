@@ -239,6 +239,11 @@ impl SnapshotStore {
         self.inner.disk.wants_threads()
     }
 
+    /// See [`agent_env::simulate_sync_delay`].
+    pub(crate) async fn simulate_sync_delay(&self) {
+        agent_env::simulate_sync_delay(&*self.inner.disk).await;
+    }
+
     /// The newest snapshot. Its header is verified here, and its sections while they are read.
     ///
     /// # Errors

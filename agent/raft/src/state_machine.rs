@@ -221,6 +221,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             ),
         };
         if let Some(staged) = staged {
+            self.snapshots.simulate_sync_delay().await;
             shortage::publish(staged, threads).await?;
         }
         *self
@@ -358,6 +359,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             let meta = meta.clone();
             let store = self.store.take().ok_or(io::ErrorKind::NotFound)?;
             let threads = snapshots.wants_threads();
+            snapshots.simulate_sync_delay().await;
             let saved = run_blocking(threads, move || {
                 stage(&snapshots, &meta, &store, &stop).map_err(|error| (error, store))
             });

@@ -475,6 +475,11 @@ impl<A: Api> Server<A> {
         &*self.context.env.random
     }
 
+    /// Whether long work runs on separate threads: not in a simulation.
+    pub(super) fn wants_threads(&self) -> bool {
+        self.context.env.disk.wants_threads()
+    }
+
     pub(super) fn unix_ms(&self) -> u64 {
         self.context.env.clock.unix_ms()
     }

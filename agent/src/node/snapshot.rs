@@ -213,7 +213,7 @@ impl Server {
             });
             pieces
         };
-        let pieces = tokio::task::spawn_blocking(encode)
+        let pieces = agent_raft::run_blocking(node.inner.env.disk.wants_threads(), encode)
             .await
             .map_err(|error| Error::Refused(error.to_string()))?;
         let size = pieces.iter().map(Bytes::len).sum::<usize>() as u64;

@@ -147,6 +147,7 @@ impl EpochStore {
             if !has_changed && (committed != before || committed == saved) {
                 continue;
             }
+            agent_env::simulate_sync_delay(&*self.disk).await;
             let store = self.clone();
             let written = run_blocking(self.disk.wants_threads(), move || store.save()).await;
             match written.flatten() {

@@ -160,10 +160,7 @@ impl Writer {
         loop {
             let closing = self.shared.next_work(&mut self.work).await;
             while !self.work.is_empty() || self.unwritten.is_some() {
-                let latency = self.disk.sync_latency();
-                if !latency.is_zero() {
-                    tokio::time::sleep(latency).await;
-                }
+                agent_env::simulate_sync_delay(&*self.disk).await;
                 if let Err(error) = self.step() {
                     let Some(shortage) = error.shortage().filter(|_| !self.shared.is_closing())
                     else {

@@ -19,6 +19,7 @@ use crate::http::{Api, Server};
 use crate::node::Reply;
 use agent_client::archive::{self, ARCHIVE_BYTES_MAX};
 use agent_consul_snapshot::{unwrap_own, wrap};
+use agent_raft::run_blocking;
 use agent_state::{AclToken, Answer, Command, Query, RESTORE_PART_BYTES, RestoreCommand, Store};
 use indexes::{Position, index_floor};
 
@@ -69,14 +70,14 @@ async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response,
     let leader = leader_contact(server, request).await?;
     let saved = server.api().save(request.params.has("stale")).await?;
     let index = saved.about.index.max(1);
-    let pieces = tokio::task::spawn_blocking(move || {
+    let pieces = run_blocking(server.wants_threads(), move || {
         let pieces = archive::write(&saved.about, saved.pieces);
         match is_wrapped {
             true => wrap(&saved.about, &pieces).map(|whole| vec![whole.into()]),
             false => Ok(pieces),
         }
     });
-    let pieces = pieces.await.map_err(std::io::Error::other).flatten();
+    let pieces = pieces.await.flatten();
     let pieces = pieces.map_err(|error| Error::internal(error.to_string()))?;
     let body = Body::Stream(futures::stream::iter(pieces).boxed());
     let mut response = Response::new(StatusCode::OK, body);
@@ -121,7 +122,9 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     })?;
     let (token, acl) = (request.token.0.clone(), server.settings().acl);
     let initial_token = server.api().initial_token();
-    let checked = tokio::task::spawn_blocking(move || check(&body, &token, acl, initial_token));
+    let checked = run_blocking(server.wants_threads(), move || {
+        check(&body, &token, acl, initial_token)
+    });
     let checked = checked
         .await
         .map_err(|error| Error::internal(error.to_string()))?;
