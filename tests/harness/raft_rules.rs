@@ -166,6 +166,16 @@ impl RaftRules {
         }
     }
 
+    /// Whether the disk with this number has every entry that any server of its cluster has counted as committed.
+    pub fn has_all_committed(&self, id: RaftId, disk: u64) -> bool {
+        let Some(server) = self.servers.get(&(id, disk)) else {
+            return false;
+        };
+        let cluster = server.cluster.and_then(|id| self.clusters.get(&id));
+        let last = cluster.and_then(|cluster| cluster.committed.values().next_back());
+        last.is_some_and(|last| server.log.has_on_disk(last.position))
+    }
+
     /// Checks the commits that leaders claim. Call it after each server was observed.
     ///
     /// # Errors

@@ -114,7 +114,7 @@ pub(crate) struct Watched {
 
 /// An API client on a simulated host.
 #[derive(Clone)]
-pub(crate) struct Client(agent_client::Client);
+pub(crate) struct Client(pub(crate) agent_client::Client);
 
 impl Client {
     /// Creates a client for the agent with its API at `address`.

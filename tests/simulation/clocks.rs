@@ -65,7 +65,7 @@ pub(crate) fn clock_drift(seed: u64) -> u64 {
 
 /// Moves the wall clock of a random host forward or back by a random step, also to a time before the start of the
 /// simulation.
-fn step_random_wall_clock(cluster: &Cluster<'_>) {
+fn step_random_wall_clock(cluster: &Cluster) {
     let host = 1 + cluster.random.below(4) as u8;
     let most = [500, 60_000, MAX_WALL_STEP_MS][cluster.random.below(3) as usize];
     let by = 1 + cluster.random.below(most) as i64;
@@ -78,7 +78,7 @@ fn step_random_wall_clock(cluster: &Cluster<'_>) {
 }
 
 /// Cuts the leader off from the other servers, in one direction or both, or transfers its leadership.
-fn disturb_leader(cluster: &mut Cluster<'_>) {
+fn disturb_leader(cluster: &mut Cluster) {
     let Some(leader) = cluster.leader() else {
         return;
     };

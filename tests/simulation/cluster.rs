@@ -19,9 +19,13 @@ use crate::server_info::ServerInfo;
 mod checks;
 mod disks;
 mod host;
+mod machines;
+mod runtime;
 mod timelines;
 
 pub(crate) use disks::Backup;
+pub(crate) use machines::RaftView;
+pub(crate) use runtime::{Runtime, elapsed};
 
 /// Number of steps between two checks of a condition.
 const STEPS_PER_CHECK: u64 = 10;
@@ -31,8 +35,13 @@ const STEPS_PER_CHECK: u64 = 10;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A simulation run with hosts 1, 2, ... at 10.0.0.N. No host is started at first.
-pub(crate) struct Cluster<'a> {
-    sim: turmoil::Sim<'a>,
+pub(crate) struct Cluster {
+    /// Simulated time since the start.
+    now: Duration,
+    /// Simulated time of a step. Timers are exact in any case, but messages arrive only between steps.
+    step_time: Duration,
+    /// Decides in which order the hosts run in a step.
+    order: SeededRandom,
     pub(crate) net: Network,
     pub(crate) random: SeededRandom,
     /// State of the clients of the first timeline.
@@ -46,21 +55,17 @@ pub(crate) struct Cluster<'a> {
     allowed_alarms: Vec<&'static str>,
     /// Number of clusters that may form in this run.
     allowed_clusters: usize,
+    /// Whether Raft's rules are checked.
+    has_one_history: bool,
 }
 
 pub(crate) fn ip(number: u8) -> IpAddr {
     Ipv4Addr::new(10, 0, 0, number).into()
 }
 
-impl Cluster<'_> {
+impl Cluster {
     /// Creates hosts 1 to `hosts` without starting them.
     pub(crate) fn new(seed: u64, hosts: u8) -> Self {
-        let mut builder = turmoil::Builder::new();
-        let sim = builder
-            .rng_seed(seed)
-            .enable_random_order()
-            .simulation_duration(Duration::from_secs(24 * 3600))
-            .build();
         let net = Network::new(seed);
         let first = Timeline::first();
         let shared = Rc::clone(&first.shared);
@@ -68,7 +73,9 @@ impl Cluster<'_> {
         let hosts = (1..=hosts).map(|number| (number, Rc::new(host(number))));
         let hosts = hosts.collect();
         Self {
-            sim,
+            now: Duration::ZERO,
+            step_time: Duration::from_millis(1),
+            order: SeededRandom::new(!seed),
             net,
             random: SeededRandom::new(seed),
             shared,
@@ -78,12 +85,28 @@ impl Cluster<'_> {
             disks: u8::MAX.into(),
             allowed_alarms: Vec::new(),
             allowed_clusters: 1,
+            has_one_history: true,
         }
     }
 
     /// Allows several clusters in this run. They must never merge.
     pub(crate) fn allow_clusters(&mut self, number: usize) {
         self.allowed_clusters = number;
+    }
+
+    /// Stops checking Raft's rules, after a fork that no agent can prevent and that has no clear sides.
+    pub(crate) fn allow_fork(&mut self) {
+        self.has_one_history = false;
+    }
+
+    /// Sets the simulated time of a step. Longer steps make a run cheaper, and add to the latency of the network.
+    pub(crate) fn set_step_time(&mut self, time: Duration) {
+        self.step_time = time;
+    }
+
+    /// Simulated time since the start.
+    pub(crate) fn now(&self) -> Duration {
+        self.now
     }
 
     /// Allows alarms of this kind at the end of the run. Any other alarm is a false one.
@@ -117,7 +140,7 @@ impl Cluster<'_> {
     pub(crate) fn partition(&self, these: &[u8], those: &[u8]) {
         for this in these {
             for that in those {
-                self.net.cut(ip(*this), ip(*that));
+                self.net.cut(self.address(*this), self.address(*that));
             }
         }
     }
@@ -125,7 +148,8 @@ impl Cluster<'_> {
     /// Makes the agent of a host run out of file descriptors, for files and sockets, or ends that.
     pub(crate) fn set_out_of_descriptors(&self, number: u8, exhausted: bool) {
         self.hosts[&number].disk().set_out_of_descriptors(exhausted);
-        self.net.set_out_of_descriptors(ip(number), exhausted);
+        self.net
+            .set_out_of_descriptors(self.address(number), exhausted);
     }
 
     /// Sets the node name of a host from its next start on.
@@ -144,12 +168,10 @@ impl Cluster<'_> {
         assert!(!host.running.replace(true), "n{number} is running already");
         *host.settings.borrow_mut() = settings.to_owned();
         host.failure.take();
-        self.net.power_on(ip(number));
-        if host.starts.get() > 0 {
-            self.sim.bounce(ip(number));
-            return;
-        }
-        self.sim.host(ip(number), move || Rc::clone(&host).run());
+        host.runtime.take();
+        self.net.power_on(host.address.get());
+        let runtime = Runtime::start(format!("n{number}"), Rc::clone(&host).run());
+        host.runtime.replace(Some(runtime));
     }
 
     /// Starts a stopped host with its previous settings.
@@ -162,11 +184,10 @@ impl Cluster<'_> {
     pub(crate) fn crash(&mut self, number: u8, keep: Keep<'_>) {
         let host = &self.hosts[&number];
         if !matches!(keep, Keep::Everything) {
-            self.net.power_off(ip(number));
+            self.net.power_off(host.address.get());
         }
-        if host.running.replace(false) {
-            self.sim.crash(ip(number));
-        }
+        host.running.set(false);
+        host.runtime.take();
         host.clear_node();
         host.disk().crash(keep);
     }
@@ -214,7 +235,7 @@ impl Cluster<'_> {
 
     /// Makes a running host join another one.
     pub(crate) fn join(&self, number: u8, other: u8) {
-        self.send_request(number, Request::Join(ip(other).to_string()));
+        self.send_request(number, Request::Join(self.address(other).to_string()));
     }
 
     fn send_request(&self, number: u8, request: Request) {
@@ -235,8 +256,8 @@ impl Cluster<'_> {
 
     /// Advances the simulation by `time` and checks the rules in each step.
     pub(crate) fn run(&mut self, time: Duration) {
-        let until = self.sim.elapsed() + time;
-        while self.sim.elapsed() < until {
+        let until = self.now + time;
+        while self.now < until {
             self.step();
         }
     }
@@ -248,8 +269,8 @@ impl Cluster<'_> {
 
     /// Advances the simulation until `condition` holds, for at most `limit`.
     pub(crate) fn run_until(&mut self, limit: Duration, condition: impl Fn(&Self) -> bool) {
-        let until = self.sim.elapsed() + limit;
-        while self.sim.elapsed() < until && !condition(self) {
+        let until = self.now + limit;
+        while self.now < until && !condition(self) {
             self.step();
         }
     }
@@ -273,7 +294,7 @@ impl Cluster<'_> {
         what: &str,
         condition: impl Fn(&Self) -> Result<(), String>,
     ) {
-        let begun = self.sim.elapsed();
+        let begun = self.now;
         loop {
             for _ in 0..STEPS_PER_CHECK {
                 self.step();
@@ -281,7 +302,7 @@ impl Cluster<'_> {
             match condition(self) {
                 Ok(()) => return,
                 Err(missing) => assert!(
-                    self.sim.elapsed() - begun < limit,
+                    self.now - begun < limit,
                     "timed out: {what}: {missing}; cut: {:?}",
                     self.net.cuts()
                 ),
@@ -289,14 +310,43 @@ impl Cluster<'_> {
         }
     }
 
+    /// Advances the simulation by one step, and checks the rules.
     fn step(&mut self) {
-        self.net.advance(self.sim.elapsed());
-        if let Err(error) = self.sim.step() {
-            panic!("after {:?}: {error}", self.sim.elapsed());
+        if let Err(broken) = self.try_step() {
+            panic!("after {:?}: {broken}", self.now);
         }
-        if let Err(broken) = self.reap().and_then(|()| self.check()) {
-            panic!("after {:?}: {broken}", self.sim.elapsed());
+    }
+
+    /// Advances the simulation by one step.
+    ///
+    /// # Errors
+    /// A rule is broken.
+    pub(crate) fn try_step(&mut self) -> Result<(), Violation> {
+        self.net.advance(self.now);
+        runtime::set_elapsed(self.now);
+        let mut waiting = Vec::with_capacity(self.hosts.len());
+        for host in self.hosts.values() {
+            if host.runtime.borrow().is_some() {
+                waiting.push(host);
+            }
         }
+        let mut exited = Vec::new();
+        while !waiting.is_empty() {
+            let host = waiting.swap_remove(self.order.below(waiting.len() as u64) as usize);
+            if let Some(runtime) = &mut *host.runtime.borrow_mut() {
+                runtime.run_for(self.step_time);
+                if runtime.has_exited() {
+                    exited.push(host.number);
+                }
+            }
+        }
+        self.now += self.step_time;
+        self.reap()?;
+        self.check()?;
+        for number in exited {
+            self.crash(number, Keep::Everything);
+        }
+        Ok(())
     }
 
     /// Ends the processes of agents that have exited with an error, which only some may.
@@ -325,6 +375,11 @@ impl Cluster<'_> {
             let Some(observation) = observation else {
                 continue;
             };
+            let before = host.raft.take();
+            host.raft.replace(Some(RaftView::of(&observation, before)));
+            if !self.has_one_history {
+                continue;
+            }
             changed = true;
             let source = Source {
                 disk: host.disk_number.get(),
@@ -371,7 +426,7 @@ impl Cluster<'_> {
         for timeline in &self.timelines {
             history.record(timeline.shared.registers.borrow().trace());
         }
-        history.record((self.seed, self.sim.elapsed(), self.net.digest()));
+        history.record((self.seed, self.now, self.net.digest()));
         history.digest()
     }
 

@@ -23,7 +23,7 @@ fn copies_of(hosts: &[u8]) -> Vec<u8> {
 }
 
 /// Gives the hosts for copies the disks of `originals`. Returns the last log index on any of them.
-fn copy_disks(cluster: &mut Cluster<'_>, originals: &[u8]) -> u64 {
+fn copy_disks(cluster: &mut Cluster, originals: &[u8]) -> u64 {
     let backups: Vec<Backup> = originals.iter().map(|of| cluster.back_up(*of)).collect();
     for (original, backup) in originals.iter().zip(&backups) {
         cluster.restore(copy_of(*original), backup);
@@ -34,7 +34,7 @@ fn copy_disks(cluster: &mut Cluster<'_>, originals: &[u8]) -> u64 {
 
 /// Waits until the servers of a fork and of the original report each other. A join brings them together, because
 /// neither needs to remember the other's addresses.
-fn meet(cluster: &mut Cluster<'_>, originals: &[u8], copies: &[u8]) {
+fn meet(cluster: &mut Cluster, originals: &[u8], copies: &[u8]) {
     cluster.net.heal_all();
     cluster.run_up_to(seconds(1));
     let (original, copy) = (

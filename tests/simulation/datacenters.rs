@@ -57,7 +57,7 @@ pub(crate) fn datacenters(seed: u64) -> u64 {
 }
 
 /// Waits until each datacenter has its three voters, and every server sees all six in the WAN pool.
-fn wait_until_connected(cluster: &mut Cluster<'_>) {
+fn wait_until_connected(cluster: &mut Cluster) {
     for (_, servers) in DATACENTERS {
         cluster.wait_for_voters(&servers);
     }

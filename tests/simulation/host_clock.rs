@@ -59,7 +59,7 @@ impl HostClock {
 
     /// Advances the paused clock of the current tokio runtime at this clock's rate, for as long as the future lives.
     ///
-    /// turmoil advances the clocks of all hosts equally. This adds the difference.
+    /// A step advances the clocks of all hosts equally. This adds the difference.
     pub(crate) async fn run(self) {
         let rate = self.rate.load(Ordering::Relaxed) as u32;
         if rate == 1000 {

@@ -17,9 +17,11 @@
 //! Where a fork cannot be prevented, each side is checked by itself, and nothing may pass between them
 //! (`cluster/timelines.rs`).
 //!
+//! The scenario `swarm` has other clients and checks, which `swarm.rs` describes.
+//!
 //! # Old bugs
 //! `bugs/run`, a part of `make soak`, tests the simulation itself. It builds a copy of the sources with the patches in
-//! `bugs/` and runs it with `--old-bugs`: each bug must make one of its first seeds fail with the expected message
+//! `bugs/` and runs it with `--old-bugs`: each bug must make one of its seeds fail with the expected message
 //! ([`OLD_BUGS`]). The bugs are patches because the agent must not contain them, not even behind a feature or a `cfg`,
 //! which a build of the whole workspace could enable. An environment variable selects the bug, so that one build (a
 //! minute) is enough.
@@ -50,6 +52,7 @@ mod process_faults;
 mod rollbacks;
 mod scenarios;
 mod server_info;
+mod swarm;
 mod watchers;
 
 use std::process::ExitCode;
@@ -108,15 +111,17 @@ const SCENARIOS: &[(&str, Scenario)] = &[
 ];
 
 /// Scenarios that must fail, so they only run as expected failures or by name.
-const ONLY_BY_NAME: &[(&str, Scenario)] =
-    &[("excessive_clock_drift", clocks::excessive_clock_drift)];
+const ONLY_BY_NAME: &[(&str, Scenario)] = &[
+    ("excessive_clock_drift", clocks::excessive_clock_drift),
+    ("swarm", swarm::swarm),
+];
 
 /// Scenarios that must fail, to show that the checks detect errors.
 const EXPECTED_FAILURES: &[ExpectedFailure] = &[ExpectedFailure {
     scenario: "excessive_clock_drift",
     bug: None,
     message: "is not linearizable",
-    seeds: 8,
+    seeds: 0..8,
 }];
 
 /// Old bugs that `bugs/run` reintroduces.
@@ -125,97 +130,97 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         scenario: "power_loss",
         bug: Some("early_ack"),
         message: "which is not on the disks of a quorum",
-        seeds: 3,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "transfer_during_partition",
         bug: Some("kept_lease"),
         message: "is not linearizable",
-        seeds: 12,
+        seeds: 0..12,
     },
     ExpectedFailure {
         scenario: "second_bootstrap_server",
         bug: Some("double_bootstrap"),
         message: "too many clusters",
-        seeds: 3,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "power_loss",
         bug: Some("leader_restore"),
         message: "there are two entries",
-        seeds: 6,
+        seeds: 0..6,
     },
     ExpectedFailure {
         scenario: "isolated_follower_returns",
         bug: Some("no_pre_vote"),
         message: "changed leader or term",
-        seeds: 3,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "copy_beside_original",
         bug: Some("no_probe"),
         message: "a stranger is admitted",
-        seeds: 3,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "second_process",
         bug: Some("no_probe"),
         message: "a stranger is admitted",
-        seeds: 6,
+        seeds: 0..6,
     },
     ExpectedFailure {
         scenario: "rolled_back_majority_cut_off",
         bug: Some("no_epochs"),
         message: r#"raises an alarm ["diverged_history"]"#,
-        seeds: 3,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "rolled_back_majority",
         bug: Some("no_floor"),
         message: "without committed entry",
-        seeds: 24,
+        seeds: 0..24,
     },
     ExpectedFailure {
         scenario: "rolled_back_server",
         bug: Some("no_reversion"),
         message: "follower log reversion is not allowed",
-        seeds: 3,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "wrong_join",
         bug: Some("no_affiliation"),
         message: "a stranger is admitted",
-        seeds: 3,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "address_reuse",
         bug: Some("no_affiliation"),
         message: "a stranger is admitted",
-        seeds: 3,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "server_turns_client",
         bug: Some("client_votes"),
         message: "the client is no voter any more",
-        seeds: 1,
+        seeds: 0..1,
     },
     ExpectedFailure {
         scenario: "exhausted_descriptors",
         bug: Some("fatal_shortage"),
         message: "Too many open files",
-        seeds: 3,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "rolled_back_server",
         bug: Some("lost_wakeup"),
         message: "sleeps through a change",
-        seeds: 1,
+        seeds: 0..1,
     },
     ExpectedFailure {
         scenario: "old_voters_return",
         bug: Some("stale_snapshot_read"),
         message: "is not linearizable",
-        seeds: 12,
+        seeds: 0..12,
     },
 ];
 

@@ -1,9 +1,8 @@
 //! The simulated network: datagrams that may be lost, duplicated or reordered, and connections that behave like TCP.
 //!
-//! turmoil's own network is not used: its connections never retransmit what a partition dropped, and each refused
-//! connection uses up a port. Here, as in a kernel, data is retransmitted after a partition. A host without power does
-//! not answer, a host whose process died resets its connections, and a restarted host does not know its old
-//! connections.
+//! As in a kernel, data is retransmitted after a partition, and a connection that gets no answer times out. A host
+//! without power does not answer, a host whose process died resets its connections, and a restarted host does not know
+//! its old connections.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -24,6 +23,9 @@ pub(crate) use socket::{Process, SimNet};
 
 /// Longest TCP retransmission timeout: Linux's `TCP_RTO_MAX`.
 const RETRANSMIT_MAX: Duration = Duration::from_secs(120);
+
+/// Interval of the checks for connections that have timed out.
+const TIMEOUT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Network conditions between any two hosts.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +59,11 @@ struct NetworkState {
     hosts: BTreeMap<IpAddr, HostState>,
     /// Cut directions (sender and receiver), and since when.
     cut: BTreeMap<(IpAddr, IpAddr), Duration>,
+    /// Host names, as in DNS.
+    names: BTreeMap<String, IpAddr>,
     connections: BTreeMap<u64, Connection>,
+    /// When connections were last checked for timeouts.
+    timeouts_checked: Duration,
     datagrams: BTreeMap<(Duration, u64), Datagram>,
     /// Last number of a connection or datagram.
     serial: u64,
@@ -75,6 +81,8 @@ struct HostState {
     next_port: u16,
     /// Whether its agent can open and accept no more sockets.
     out_of_descriptors: bool,
+    /// Whether a firewall drops new connections from other hosts.
+    firewalled: bool,
     listeners: BTreeMap<u16, AcceptQueue>,
     udp: BTreeMap<u16, DatagramQueue>,
 }
@@ -105,7 +113,9 @@ impl Network {
             now: Duration::ZERO,
             hosts: BTreeMap::new(),
             cut: BTreeMap::new(),
+            names: BTreeMap::new(),
             connections: BTreeMap::new(),
+            timeouts_checked: Duration::ZERO,
             datagrams: BTreeMap::new(),
             serial: 0,
             digest: DefaultHasher::new(),
@@ -153,6 +163,33 @@ impl Network {
         }
     }
 
+    /// Drops everything on the present connections of a host from now on, like a NAT gateway that has lost its state. New
+    /// connections work.
+    pub(crate) fn silence_connections(&self, host: IpAddr) {
+        for connection in self.state().connections.values_mut() {
+            connection.silent |= connection.remote_end_on(host).is_some();
+        }
+    }
+
+    /// Makes the present connections of a host half-open: its ends are reset, and the other ends are not told.
+    pub(crate) fn forget_connections(&self, host: IpAddr) {
+        for connection in self.state().connections.values_mut() {
+            if let Some(end) = connection.remote_end_on(host) {
+                end.reset_and_wake();
+            }
+        }
+    }
+
+    /// While set, new connections to a host get no answer. Its own connections and datagrams pass.
+    pub(crate) fn set_firewalled(&self, host: IpAddr, firewalled: bool) {
+        self.state().hosts.entry(host).or_default().firewalled = firewalled;
+    }
+
+    /// Makes `name` resolve to `address`.
+    pub(crate) fn set_name(&self, name: String, address: IpAddr) {
+        self.state().names.insert(name, address);
+    }
+
     /// While set, the agent of a host gets `EMFILE` for every new socket. Connections to it wait to be accepted.
     pub(crate) fn set_out_of_descriptors(&self, host: IpAddr, exhausted: bool) {
         let mut state = self.state();
@@ -180,6 +217,10 @@ impl Network {
         state.now = now;
         state.deliver_datagrams();
         state.deliver_segments();
+        if now - state.timeouts_checked >= TIMEOUT_INTERVAL {
+            state.timeouts_checked = now;
+            state.time_out_connections();
+        }
     }
 
     /// The simulated time since the start.
@@ -280,7 +321,12 @@ impl NetworkState {
     }
 
     fn deliver_segments(&mut self) {
-        let ids: Vec<u64> = self.connections.keys().copied().collect();
+        let mut ids = Vec::new();
+        for (id, connection) in &self.connections {
+            if connection.has_segments() {
+                ids.push(*id);
+            }
+        }
         for id in ids {
             let Some(mut connection) = self.connections.remove(&id) else {
                 continue;

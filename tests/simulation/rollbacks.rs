@@ -8,7 +8,7 @@ use crate::cluster::{Backup, Cluster};
 use crate::scenarios::{SERVERS, formed_with_client, seconds};
 
 /// Backs up `servers`, and lets the cluster go on: sometimes into another term, whose votes the backups lack.
-fn back_up_and_go_on(cluster: &mut Cluster<'_>, servers: &[u8]) -> Vec<Backup> {
+fn back_up_and_go_on(cluster: &mut Cluster, servers: &[u8]) -> Vec<Backup> {
     let mut backups = Vec::new();
     for server in servers {
         backups.push(cluster.back_up(*server));
@@ -24,14 +24,14 @@ fn back_up_and_go_on(cluster: &mut Cluster<'_>, servers: &[u8]) -> Vec<Backup> {
 }
 
 /// Stops `servers` and puts their backups back.
-fn roll_back(cluster: &mut Cluster<'_>, servers: &[u8], backups: &[Backup]) {
+fn roll_back(cluster: &mut Cluster, servers: &[u8], backups: &[Backup]) {
     for (server, backup) in servers.iter().zip(backups) {
         cluster.crash(*server, Keep::Everything);
         cluster.restore(*server, backup);
     }
 }
 
-fn restart_all(cluster: &mut Cluster<'_>, hosts: &[u8]) {
+fn restart_all(cluster: &mut Cluster, hosts: &[u8]) {
     for host in hosts {
         cluster.restart(*host);
         cluster.run_up_to(Duration::from_millis(200));
@@ -44,7 +44,7 @@ fn last_index(backups: &[Backup]) -> u64 {
 }
 
 /// Waits for a moment at which `server` has every committed entry. What exists only on lost disks is lost in any case.
-fn wait_until_complete(cluster: &mut Cluster<'_>, server: u8) {
+fn wait_until_complete(cluster: &mut Cluster, server: u8) {
     cluster.wait_until("it has every committed entry", |cluster| {
         let last = cluster.server_info(server).map(|info| info.last_index);
         match last >= Some(cluster.committed()) {
@@ -55,7 +55,7 @@ fn wait_until_complete(cluster: &mut Cluster<'_>, server: u8) {
 }
 
 /// Waits until both sides of a fork report it, once they can reach each other, and lets them stay in contact.
-fn meet(cluster: &mut Cluster<'_>, these: &[u8], those: &[u8]) {
+fn meet(cluster: &mut Cluster, these: &[u8], those: &[u8]) {
     cluster.net.heal_all();
     cluster.wait_for_alarm(these, &["diverged_history"]);
     cluster.wait_for_alarm(those, &["diverged_history"]);
@@ -156,7 +156,7 @@ pub(crate) fn rolled_back_cluster(seed: u64) -> u64 {
 }
 
 /// Makes a running server the only voter with `peers.json`. It stays stopped.
-fn recover(cluster: &mut Cluster<'_>, survivor: u8) {
+fn recover(cluster: &mut Cluster, survivor: u8) {
     cluster.crash(survivor, Keep::Everything);
     cluster.write_peers_json(survivor);
 }

@@ -25,13 +25,13 @@ pub(crate) fn seconds(n: u64) -> Duration {
 }
 
 /// Runs the whole manual bootstrap: a cluster of three voters, none of them with `-bootstrap`.
-pub(crate) fn formed<'a>(seed: u64) -> Cluster<'a> {
+pub(crate) fn formed(seed: u64) -> Cluster {
     formed_on(Cluster::new(seed, 4), "")
 }
 
 /// Like [`formed`], with an existing cluster object and additional settings (members of a JSON object, each with a
 /// leading comma).
-pub(crate) fn formed_on<'a>(mut cluster: Cluster<'a>, extra_settings: &str) -> Cluster<'a> {
+pub(crate) fn formed_on(mut cluster: Cluster, extra_settings: &str) -> Cluster {
     cluster.start(1, &format!("{BOOTSTRAP_SERVER}{extra_settings}"));
     cluster.wait_for_voters(&[1]);
     for server in [2, 3] {
@@ -77,7 +77,7 @@ pub(crate) const SHORT_LOG: &str = r#", "raft_snapshot_threshold": 40, "raft_tra
 
 /// Forms a cluster of `servers` with `-bootstrap-expect`, which takes less simulated time than [`formed`], and waits
 /// until it accepts writes.
-pub(crate) fn form(cluster: &mut Cluster<'_>, servers: &[u8], extra_settings: &str) {
+pub(crate) fn form(cluster: &mut Cluster, servers: &[u8], extra_settings: &str) {
     let (joining, count) = (server_joining(servers), servers.len());
     for server in servers {
         let settings = format!(r#"{joining}, "bootstrap_expect": {count}{extra_settings}"#);
@@ -89,7 +89,7 @@ pub(crate) fn form(cluster: &mut Cluster<'_>, servers: &[u8], extra_settings: &s
 }
 
 /// A cluster of [`SERVERS`] and the client 4, with a short log for every other seed, and spare hosts up to `hosts`.
-pub(crate) fn formed_with_client<'a>(seed: u64, hosts: u8) -> Cluster<'a> {
+pub(crate) fn formed_with_client(seed: u64, hosts: u8) -> Cluster {
     let mut cluster = Cluster::new(seed, hosts);
     let log = if cluster.one_in(2) { SHORT_LOG } else { "" };
     form(&mut cluster, &SERVERS, log);
@@ -98,7 +98,7 @@ pub(crate) fn formed_with_client<'a>(seed: u64, hosts: u8) -> Cluster<'a> {
     cluster
 }
 
-fn check_is_up(cluster: &Cluster<'_>, host: u8) -> Result<(), String> {
+fn check_is_up(cluster: &Cluster, host: u8) -> Result<(), String> {
     if cluster.is_up(host) {
         Ok(())
     } else {
@@ -141,7 +141,7 @@ pub(crate) fn random_faults(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-fn fault(cluster: &mut Cluster<'_>) {
+fn fault(cluster: &mut Cluster) {
     let server = 1 + cluster.random.below(3) as u8;
     let other = 1 + cluster.random.below(4) as u8;
     match cluster.random.below(8) {
@@ -161,7 +161,7 @@ fn fault(cluster: &mut Cluster<'_>) {
     }
 }
 
-fn lose_power(cluster: &mut Cluster<'_>, server: u8) {
+fn lose_power(cluster: &mut Cluster, server: u8) {
     let torn = SeededRandom::new(cluster.random.next_u64());
     match cluster.random.below(2) {
         0 => cluster.crash(server, Keep::Nothing),
@@ -270,7 +270,7 @@ pub(crate) fn isolated_follower_returns(seed: u64) -> u64 {
     let mut cluster = formed(seed);
     for _ in 0..2 + cluster.random.below(3) {
         cluster.wait_for_leader(&SERVERS);
-        let leader_and_term = |cluster: &Cluster<'_>| {
+        let leader_and_term = |cluster: &Cluster| {
             let leader = cluster.leader()?;
             Some((leader, cluster.server_info(leader)?.term))
         };
@@ -375,7 +375,7 @@ pub(crate) fn lost_log(seed: u64) -> u64 {
 }
 
 /// Waits until server 1 has a part of the log, cuts it off for a while, and checks that it does not become leader.
-fn cut_off_while_catching_up(cluster: &mut Cluster<'_>) {
+fn cut_off_while_catching_up(cluster: &mut Cluster) {
     let end = cluster.server_info(2).map_or(0, |info| info.last_index);
     let part = cluster.random.below(end + 1);
     let limit = cluster.time_up_to(seconds(3));

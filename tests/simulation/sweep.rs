@@ -1,5 +1,6 @@
 //! Runs scenarios with many seeds, each in its own process, and prints how to reproduce a failure.
 
+use std::ops::Range;
 use std::process::{Command, ExitCode, Output};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,13 +8,13 @@ use std::thread;
 
 use rand::SeedableRng as _;
 
-use crate::Scenario;
+use crate::{Scenario, swarm};
 
 /// Number of seeds for each scenario; `SEEDS` overrides it. `make soak` runs many more.
 const DEFAULT_SEEDS: u64 = 1;
 
-/// A scenario that must fail with one of its first seeds.
-#[derive(Clone, Copy)]
+/// A scenario that must fail with one of a few seeds.
+#[derive(Clone)]
 pub(crate) struct ExpectedFailure {
     /// Name of the scenario.
     pub(crate) scenario: &'static str,
@@ -21,8 +22,8 @@ pub(crate) struct ExpectedFailure {
     pub(crate) bug: Option<&'static str>,
     /// Part of the expected failure message.
     pub(crate) message: &'static str,
-    /// Number of seeds of which one must fail.
-    pub(crate) seeds: u64,
+    /// The seeds of which one must fail.
+    pub(crate) seeds: Range<u64>,
 }
 
 /// All scenarios and expected failures.
@@ -64,6 +65,14 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
     let is_selected =
         |name: &str| filters.is_empty() || filters.iter().any(|part| matches(name, part));
     if let Some(seed) = number("SEED") {
+        if arguments.iter().any(|a| a == "--plan") {
+            swarm::print_plan(seed);
+            return ExitCode::SUCCESS;
+        }
+        if arguments.iter().any(|a| a == "--shrink") {
+            swarm::shrink(seed);
+            return ExitCode::SUCCESS;
+        }
         for (name, scenario) in all.clone().filter(|(name, _)| is_selected(name)) {
             let digest = run_here(*scenario, seed);
             println!("{name}: seed {seed}: digest {digest:016x}");
@@ -73,14 +82,15 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
     tests::checker_self_test();
     if arguments.iter().any(|a| a == "--old-bugs") {
         println!("{} old bugs", plan.old_bugs.len());
-        return run_jobs(plan.old_bugs.iter().copied().map(Job::ExpectedFailure));
+        return run_jobs(plan.old_bugs.iter().cloned().map(Job::ExpectedFailure));
     }
     let seeds = number("SEEDS").unwrap_or(DEFAULT_SEEDS);
     let names = plan.scenarios.iter().map(|(name, _)| *name);
     let names: Vec<&str> = names.filter(|name| is_selected(name)).collect();
-    let expected = plan.expected_failures.iter().copied();
+    let expected = plan.expected_failures.iter().cloned();
     let expected = expected.filter(|expected| is_selected(expected.scenario));
-    let must_pass = (0..seeds).flat_map(|seed| {
+    let first = number("FIRST_SEED").unwrap_or(0);
+    let must_pass = (first..first + seeds).flat_map(|seed| {
         // Some runs are repeated, because a failure can only be analysed if it is reproducible.
         let numbered = names.iter().zip(seed..);
         numbered.map(move |(name, turn)| Job::Seed {
@@ -128,7 +138,7 @@ struct SimTime;
 
 impl tracing_subscriber::fmt::time::FormatTime for SimTime {
     fn format_time(&self, w: &mut tracing_subscriber::fmt::format::Writer<'_>) -> std::fmt::Result {
-        let elapsed = turmoil::sim_elapsed().unwrap_or_default();
+        let elapsed = crate::cluster::elapsed();
         write!(w, "{:>9.3}", elapsed.as_secs_f64())
     }
 }
@@ -202,6 +212,9 @@ fn passes(name: &str, seed: u64, runs_twice: bool) -> bool {
             all_output(&output),
             output.status,
         );
+        if name == "swarm" {
+            swarm::shrink(seed);
+        }
         return false;
     }
     if runs_twice && run_in_child(name, seed, None).stdout != output.stdout {
@@ -211,7 +224,7 @@ fn passes(name: &str, seed: u64, runs_twice: bool) -> bool {
     true
 }
 
-/// Whether one of the first seeds fails with the expected message.
+/// Whether one of the seeds fails with the expected message.
 fn fails_as_expected(expected: ExpectedFailure) -> bool {
     let ExpectedFailure {
         scenario,
@@ -220,7 +233,7 @@ fn fails_as_expected(expected: ExpectedFailure) -> bool {
         seeds,
     } = expected;
     let name = bug.unwrap_or(scenario);
-    for seed in 0..seeds {
+    for seed in seeds.clone() {
         let output = run_in_child(scenario, seed, bug);
         if output.status.success() {
             continue;
@@ -233,6 +246,6 @@ fn fails_as_expected(expected: ExpectedFailure) -> bool {
         println!("{output_text}{name}: seed {seed} FAILED, but not because {message:?}");
         return false;
     }
-    println!("{name}: NOT FOUND by {seeds} seeds of {scenario}");
+    println!("{name}: NOT FOUND by the seeds {seeds:?} of {scenario}");
     false
 }

@@ -15,7 +15,7 @@ use crate::server_info::ServerInfo;
 /// Time limit, in simulated time, for a blocking query to notice a change and for an alarm to be raised.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(45);
 
-impl Cluster<'_> {
+impl Cluster {
     /// Waits until the voters are exactly `servers`, and all of them know that this configuration is committed and
     /// agree on the leader.
     ///
@@ -29,7 +29,7 @@ impl Cluster<'_> {
                 return Err(missing);
             }
             // A joint configuration has the same servers, but is replaced sooner.
-            let now = cluster.sim.elapsed();
+            let now = cluster.now;
             let begun = since.get().unwrap_or(now);
             since.set(Some(begun));
             if now - begun < Duration::from_millis(100) {
@@ -128,14 +128,11 @@ impl Cluster<'_> {
 
     /// Advances the simulation by `time`, during which [`Cluster::check_unknown`] must hold.
     pub(crate) fn run_without(&mut self, time: Duration, hosts: &[u8], strangers: &[u8]) {
-        let until = self.sim.elapsed() + time;
-        while self.sim.elapsed() < until {
+        let until = self.now + time;
+        while self.now < until {
             self.run(Duration::from_millis(100));
             if let Err(found) = self.check_unknown(hosts, strangers) {
-                panic!(
-                    "after {:?}: a stranger is admitted: {found}",
-                    self.sim.elapsed()
-                );
+                panic!("after {:?}: a stranger is admitted: {found}", self.now);
             }
         }
     }

@@ -1,10 +1,13 @@
 //! What people do to the disks of hosts: copy them, put old copies back, and recover with `peers.json`.
 
-use agent_env::{Disk as _, MemoryDisk, write_atomic};
+use std::sync::Arc;
+
+use agent_env::{Disk as _, Env, MemoryDisk, write_atomic};
+use agent_types::diagnosis::Survivor;
 use uuid::Uuid;
 
+use super::Cluster;
 use super::host::data_dir;
-use super::{Cluster, ip};
 
 /// A copy of a host's disk at one moment.
 pub(crate) struct Backup {
@@ -15,7 +18,34 @@ pub(crate) struct Backup {
     pub(crate) last_index: u64,
 }
 
-impl Cluster<'_> {
+impl Backup {
+    /// Replaces the small files in `raft/` by those of a later backup, as in a copy that was made file by file. `None` if
+    /// the server has got another identity in between.
+    pub(crate) fn with_json_files_of(&self, later: &Self) -> Option<Self> {
+        let identity = |of: &Self| of.disk.read(&data_dir().join("raft/identity.json")).ok();
+        if identity(self) != identity(later) {
+            return None;
+        }
+        let (disk, raft) = (self.disk.copy(), data_dir().join("raft"));
+        for name in later.disk.read_dir(&raft).unwrap_or_default() {
+            let path = raft.join(name);
+            if path.extension().is_some_and(|of| of == "json") {
+                let content = later.disk.read(&path);
+                content
+                    .and_then(|content| write_atomic(&disk, &path, &content))
+                    .expect("a simulated disk that is not faulty");
+            }
+        }
+        let name = self.name.clone();
+        Some(Self {
+            disk,
+            name,
+            ..*self
+        })
+    }
+}
+
+impl Cluster {
     /// Copies the disk of a running host, like a snapshot of its volume.
     pub(crate) fn back_up(&self, number: u8) -> Backup {
         assert!(self.is_up(number), "n{number} is not up");
@@ -44,6 +74,28 @@ impl Cluster<'_> {
         self.disks += 1;
         host.disk_number.set(self.disks);
         host.disk.replace(disk);
+        host.raft.take();
+    }
+
+    /// The node id on the disk of a host.
+    pub(crate) fn node_id(&self, number: u8) -> Option<Uuid> {
+        let text = self.hosts[&number].disk().read(&data_dir().join("node-id"));
+        Uuid::try_parse_ascii(&text.ok()?).ok()
+    }
+
+    /// Whether the disk of a host has a `raft/` directory.
+    pub(crate) fn has_raft_folder(&self, number: u8) -> bool {
+        self.hosts[&number].disk().exists(&data_dir().join("raft"))
+    }
+
+    /// Writes the `peers.json` of `agent operator raft recover`.
+    pub(crate) fn order_recovery(&self, number: u8, survivor: &Survivor) {
+        let env = Env {
+            disk: Arc::new(self.hosts[&number].disk()),
+            ..Env::real()
+        };
+        agent_raft::recovery::write_peers(&env, &data_dir().join("raft"), survivor)
+            .expect("a simulated disk that is not faulty");
     }
 
     /// Moves the `raft/` directory of a stopped host aside.
@@ -52,6 +104,7 @@ impl Cluster<'_> {
         assert!(!host.running.get());
         let aside = data_dir().join(format!("raft.{}", host.starts.get()));
         let disk = host.disk();
+        host.raft.take();
         disk.rename(&data_dir().join("raft"), &aside)
             .and_then(|()| disk.sync_dir(&data_dir()))
             .expect("a simulated disk that is not faulty");
@@ -62,9 +115,11 @@ impl Cluster<'_> {
         let host = &self.hosts[&number];
         assert!(!host.running.get());
         let disk = host.disk();
-        let id = disk.read(&data_dir().join("node-id"));
-        let id = Uuid::try_parse_ascii(&id.expect("it has run before")).expect("a node id");
-        let peers = format!(r#"[{{"id": "{id}", "address": "{}:8300"}}]"#, ip(number));
+        let id = self.node_id(number).expect("it has run before");
+        let peers = format!(
+            r#"[{{"id": "{id}", "address": "{}:8300"}}]"#,
+            host.address.get()
+        );
         write_atomic(&disk, &data_dir().join("raft/peers.json"), peers.as_bytes())
             .expect("a simulated disk that is not faulty");
     }

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::error::Error;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use agent::config::{self, Config, FlagSettings, Format, Machine, SourceFile};
 use agent::node::{self, Node, Phase};
-use agent_env::{Env, MemoryDisk, Random as _, SeededRandom};
+use agent_env::{Env, MemoryDisk, Random as _, SeededRandom, simulate_sync_delay};
 use agent_raft::Inspector;
 use agent_state::KvEntry;
 use tokio::runtime::Handle;
@@ -19,6 +19,8 @@ use tokio::task::spawn_local;
 use uuid::Uuid;
 
 use super::ip;
+use super::machines::RaftView;
+use super::runtime::Runtime;
 use crate::api::{self, Client, ReadMode};
 use crate::clients::{self, Shared};
 use crate::host_clock::HostClock;
@@ -28,9 +30,15 @@ use crate::{lock_holders, watchers};
 /// Port of the HTTP API on every host.
 const HTTP_PORT: u16 = 8500;
 
+/// Time for the last responses of an agent that has left.
+const CLOSE_TIME: Duration = Duration::from_millis(20);
+
 /// A simulated host.
 pub(super) struct Host {
     pub(super) number: u8,
+    pub(super) address: Cell<IpAddr>,
+    /// Runs its software, while it has any.
+    pub(super) runtime: RefCell<Option<Runtime>>,
     seed: u64,
     net: Network,
     pub(super) clock: HostClock,
@@ -53,6 +61,8 @@ pub(super) struct Host {
     pub(super) node: RefCell<Option<Node>>,
     /// Observes its Raft state while it runs as a server.
     pub(super) inspector: RefCell<Option<Inspector>>,
+    /// What was last observed of the Raft state on its disk.
+    pub(super) raft: RefCell<Option<RaftView>>,
     pub(super) requests: RefCell<Option<UnboundedSender<Request>>>,
     /// Whether it was started and has neither crashed nor exited.
     pub(super) running: Cell<bool>,
@@ -62,6 +72,8 @@ pub(super) struct Host {
 pub(super) enum Request {
     Join(String),
     Leave,
+    /// Stop without leaving, like SIGTERM.
+    Stop,
     /// Transfer leadership to this node, or to the most advanced one.
     Transfer(Option<Uuid>),
     /// Write this many keys at once.
@@ -87,6 +99,8 @@ impl Host {
         let ahead_ms = SeededRandom::new(seed ^ u64::from(number)).below(5000);
         Self {
             number,
+            address: Cell::new(ip(number)),
+            runtime: RefCell::default(),
             seed,
             net: net.clone(),
             clock: HostClock::new(net.clone(), Duration::from_millis(ahead_ms)),
@@ -101,6 +115,7 @@ impl Host {
             starts: Cell::new(0),
             node: RefCell::default(),
             inspector: RefCell::default(),
+            raft: RefCell::default(),
             requests: RefCell::default(),
             running: Cell::new(false),
         }
@@ -123,30 +138,36 @@ impl Host {
     fn net(&self, process: Process) -> Arc<SimNet> {
         Arc::new(SimNet {
             network: self.net.clone(),
-            host: ip(self.number),
+            host: self.address.get(),
             process,
         })
     }
 
+    /// A client of its agent's API, as for a program on the same host.
+    pub(super) fn client(&self) -> Client {
+        let address = SocketAddr::new(self.address.get(), HTTP_PORT);
+        Client::new(address, self.net(Process::Clients))
+    }
+
     fn config(&self) -> Config {
-        let settings = self.settings.borrow();
+        let settings = format!("{{{}}}", self.settings.borrow());
+        let ca = match settings.contains("\"connect\"") {
+            true => serde_json::json!({}),
+            false => serde_json::json!({"PrivateKey": CA_KEY, "RootCert": CA_ROOT}),
+        };
         // With one datacenter the WAN pool would only duplicate the LAN pool.
-        let ports = match settings.contains("\"ports\"") {
-            true => "",
-            false => r#""ports": {"serf_wan": -1}, "#,
-        };
-        let text = format!(
+        let defaults = format!(
             r#"{{"node_name": "{0}", "bind_addr": "{1}", "client_addr": "{1}", "data_dir": "/data",
-                "connect": {{"ca_config": {2}}}, {ports}{settings}}}"#,
+                "connect": {{"ca_config": {ca}}}, "ports": {{"serf_wan": -1}}}}"#,
             self.name.borrow(),
-            ip(self.number),
-            serde_json::json!({"PrivateKey": CA_KEY, "RootCert": CA_ROOT}),
+            self.address.get(),
         );
-        let file = SourceFile {
-            name: "simulated.json".to_owned(),
-            format: Format::Json,
-            text,
-        };
+        let files =
+            [("defaults", defaults), ("scenario", settings)].map(|(name, text)| SourceFile {
+                name: format!("{name}.json"),
+                format: Format::Json,
+                text,
+            });
         let machine = Machine {
             hostname: format!("n{}", self.number),
             private_ipv4: Vec::new(),
@@ -154,7 +175,7 @@ impl Host {
             network: Default::default(),
             temporary_dir: PathBuf::from("/tmp"),
         };
-        config::load(&[file], &FlagSettings::default(), &machine)
+        config::load(&files, &FlagSettings::default(), &machine)
             .expect("the scenario's settings are valid")
             .config
     }
@@ -167,13 +188,12 @@ impl Host {
     }
 
     /// Runs the software of the host: an agent, and clients that use it.
-    pub(super) async fn run(self: Rc<Self>) -> Result<(), Box<dyn Error>> {
+    pub(super) async fn run(self: Rc<Self>) {
         if let Err(error) = self.run_agent().await {
             self.failure.replace(Some(error.to_string()));
             // The next step ends the process, which closes its sockets.
             std::future::pending::<()>().await;
         }
-        Ok(())
     }
 
     async fn run_agent(&self) -> Result<(), Box<dyn Error>> {
@@ -190,10 +210,13 @@ impl Host {
         };
         spawn_local(self.clock.clone().run());
         let config = self.config();
+        if env.disk.is_sync_suspended() {
+            // A start syncs several files.
+            simulate_sync_delay(&*env.disk).await;
+        }
         let node = node::start(env.clone(), config.clone(), Handle::current()).await?;
         api::serve(&node, env, &config).await?;
-        let address = SocketAddr::new(ip(self.number), HTTP_PORT);
-        let client = Client::new(address, self.net(Process::Clients));
+        let client = self.client();
         let mut phase = node.phase();
         *self.node.borrow_mut() = Some(node.clone());
         *self.inspector.borrow_mut() = node.inspector();
@@ -215,6 +238,10 @@ impl Host {
                 biased;
                 changed = phase.changed() => changed?,
                 Some(request) = requests.recv() => {
+                    if matches!(request, Request::Stop) {
+                        node.stop().await;
+                        return Ok(());
+                    }
                     spawn_local(handle_request(node.clone(), client.clone(), request, Rc::clone(&shared)));
                 }
             }
@@ -222,6 +249,7 @@ impl Host {
         self.clear_node();
         self.running.set(false);
         node.shutdown().await;
+        tokio::time::sleep(CLOSE_TIME).await;
         Ok(())
     }
 }
@@ -235,6 +263,7 @@ async fn handle_request(node: Node, api: Client, request: Request, shared: Rc<Sh
         Request::Leave => {
             let _ = node.leave().await;
         }
+        Request::Stop => unreachable!("the host's main task stops the agent"),
         Request::Transfer(to) => {
             // The transfer may fail. The checks are the same in both cases.
             let _ = node.transfer_leader(to).await;

@@ -55,7 +55,7 @@ pub(super) fn observe(
     timelines[own].rules.observe(source, observation)
 }
 
-impl Cluster<'_> {
+impl Cluster {
     /// Puts stopped hosts into a new timeline, whose log begins with at most `inherited` entries of the first one.
     pub(crate) fn fork(&mut self, hosts: &[u8], inherited: u64) {
         let shared = Shared::new(self.timelines.len(), Some(0));

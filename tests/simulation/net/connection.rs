@@ -17,6 +17,13 @@ const WINDOW_BYTES: usize = 256 * 1024;
 /// Maximum number of bytes in transit while no acknowledgement can arrive.
 const UNACKNOWLEDGED_MAX: usize = 64 * 1024;
 
+/// Time without an answer after which the kernel ends a connection, with the agent's options for keepalive and
+/// `TCP_USER_TIMEOUT`.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// Time until the first keepalive probe, which a host that does not know the connection answers with a reset.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
+
 /// A TCP segment.
 #[derive(Debug, Hash)]
 pub(super) enum Segment {
@@ -34,6 +41,8 @@ pub(super) enum Segment {
 /// A connection. End 0 is the client's, end 1 the server's.
 pub(super) struct Connection {
     pub(super) ends: [End; 2],
+    /// Whether the network drops all its segments.
+    pub(super) silent: bool,
 }
 
 pub(super) struct End {
@@ -57,6 +66,8 @@ pub(super) struct End {
     unacknowledged: usize,
     /// Since when the first segment in transit is blocked.
     stalled: Option<Duration>,
+    /// Since when the other end cannot be reached, or does not know the connection.
+    unanswered: Option<Duration>,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
 }
@@ -76,6 +87,7 @@ impl End {
             unread: 0,
             unacknowledged: 0,
             stalled: None,
+            unanswered: None,
             reader: None,
             writer: None,
         }
@@ -94,7 +106,12 @@ impl End {
         }
     }
 
-    fn reset_and_wake(&mut self) {
+    /// Whether its SYN has not arrived yet.
+    pub(super) fn is_opening(&self) -> bool {
+        matches!(self.outgoing.front(), Some((_, Segment::Open)))
+    }
+
+    pub(super) fn reset_and_wake(&mut self) {
         self.reset = true;
         self.outgoing.clear();
         self.incoming.clear();
@@ -106,7 +123,20 @@ impl Connection {
     pub(super) fn new(from: SocketAddr, boot_id: u64, to: SocketAddr) -> Self {
         Self {
             ends: [End::new(from, Some(boot_id)), End::new(to, None)],
+            silent: false,
         }
+    }
+
+    /// Whether a segment is in transit.
+    pub(super) fn has_segments(&self) -> bool {
+        !(self.ends[0].outgoing.is_empty() && self.ends[1].outgoing.is_empty())
+    }
+
+    /// Its open end on `host`, if the other one is on another host.
+    pub(super) fn remote_end_on(&mut self, host: IpAddr) -> Option<&mut End> {
+        let is_local = self.ends[0].addr.ip() == self.ends[1].addr.ip();
+        let mut ends = self.ends.iter_mut();
+        ends.find(|end| !is_local && end.open && end.addr.ip() == host)
     }
 
     /// Whether it can be removed.
@@ -150,6 +180,46 @@ impl NetworkState {
         connection.ends[end].outgoing.push_back((due, segment));
     }
 
+    /// Resets the ends that have had no answer for too long.
+    pub(super) fn time_out_connections(&mut self) {
+        let mut connections = std::mem::take(&mut self.connections);
+        for connection in connections.values_mut() {
+            for end in [0, 1] {
+                let limit = self.timeout(connection, end);
+                let own = &mut connection.ends[end];
+                own.unanswered = limit.map(|_| own.unanswered.unwrap_or(self.now));
+                if let Some((since, limit)) = own.unanswered.zip(limit)
+                    && self.now - since >= limit
+                {
+                    own.reset_and_wake();
+                }
+            }
+        }
+        connections.retain(|_, connection| !connection.is_over());
+        self.connections = connections;
+    }
+
+    /// The time after which `end` is reset if nothing changes; `None` if the other end answers.
+    fn timeout(&self, connection: &Connection, end: usize) -> Option<Duration> {
+        let (own, other) = (&connection.ends[end], &connection.ends[1 - end]);
+        if self.is_blocked(connection, end) || self.is_cut(other.addr.ip(), own.addr.ip()) {
+            return Some(SILENCE_MAX);
+        }
+        let is_forgotten = other.reset || other.boot_id != Some(self.boot_id(other.addr.ip()));
+        (own.established && is_forgotten).then_some(KEEPALIVE_IDLE)
+    }
+
+    /// Whether the network drops the next segment of `end`.
+    fn is_blocked(&self, connection: &Connection, end: usize) -> bool {
+        let sender = &connection.ends[end];
+        let (from, to) = (sender.addr.ip(), connection.ends[1 - end].addr.ip());
+        let is_firewalled = || self.hosts.get(&to).is_some_and(|host| host.firewalled);
+        connection.silent
+            || self.is_cut(from, to)
+            || self.is_powered_off(to)
+            || (sender.is_opening() && from != to && is_firewalled())
+    }
+
     /// Delivers the first segment that `end` sent, if it is due and not blocked. Returns whether there may be more to
     /// deliver.
     pub(super) fn deliver_next(
@@ -162,6 +232,7 @@ impl NetworkState {
             connection.ends[end].addr.ip(),
             connection.ends[1 - end].addr.ip(),
         ];
+        let is_blocked = self.is_blocked(connection, end);
         let sender = &mut connection.ends[end];
         if sender.boot_id.is_some() && self.is_powered_off(from) {
             sender.outgoing.clear();
@@ -174,10 +245,7 @@ impl NetworkState {
             return false;
         }
         let back_is_cut = self.is_cut(to, from);
-        let blocked = self.is_cut(from, to)
-            || self.is_powered_off(to)
-            || (back_is_cut && sender.unacknowledged > UNACKNOWLEDGED_MAX);
-        if blocked {
+        if is_blocked || (back_is_cut && sender.unacknowledged > UNACKNOWLEDGED_MAX) {
             sender.stalled.get_or_insert(self.now);
             return false;
         }
@@ -232,7 +300,7 @@ impl NetworkState {
             let already_reset = receiver.boot_id.is_none();
             if !already_reset && matches!(segment, Segment::Data(_) | Segment::End) {
                 receiver.reset_and_wake();
-                (receiver.reset, receiver.boot_id) = (false, None);
+                (receiver.reset, receiver.boot_id) = (receiver.open, None);
                 let back = self.now + self.latency(addr.ip(), connection.ends[1 - end].addr.ip());
                 connection.ends[end]
                     .outgoing

@@ -137,9 +137,9 @@ impl Net for SimNet {
         host: &'a str,
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-        // There are no names in a simulation, only IP addresses.
-        let literal = host.parse::<IpAddr>();
-        let found = literal.map_err(|e| io::Error::new(io::ErrorKind::NotFound, e));
+        let named = || self.network.state().names.get(host).copied();
+        let found = host.parse().ok().or_else(named);
+        let found = found.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound));
         ready(found.map(|ip| vec![SocketAddr::new(ip, port)])).boxed()
     }
 }
@@ -339,7 +339,9 @@ impl NetworkState {
         // Unread data causes a reset, as in a kernel, and so does closing before the connection is established.
         let closing = &connection.ends[end];
         let clean = closing.established && closing.incoming.is_empty();
-        if !clean {
+        if closing.is_opening() {
+            connection.ends[end].reset_and_wake();
+        } else if !clean {
             self.send(&mut connection, end, Segment::Reset);
         } else if !closing.shut {
             self.send(&mut connection, end, Segment::End);

@@ -1,0 +1,105 @@
+//! Faults of single hosts, and what a checker can know about them without asking an agent.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use agent::node::Node;
+use agent_raft::{Observation, RaftId};
+use uuid::Uuid;
+
+use super::Cluster;
+use super::host::Request;
+
+/// The last observed Raft state of a server.
+#[derive(Debug, Clone)]
+pub(crate) struct RaftView {
+    pub(crate) id: RaftId,
+    pub(crate) cluster: Option<Uuid>,
+    pub(crate) term: u64,
+    pub(crate) leads: bool,
+    /// The highest commit index so far: a restarted server reports a lower one at first.
+    pub(crate) committed: u64,
+    /// Two sets while the configuration is a joint one.
+    pub(crate) voters: Vec<BTreeSet<RaftId>>,
+}
+
+impl RaftView {
+    pub(super) fn of(observation: &Observation, before: Option<Self>) -> Self {
+        let state = &observation.state;
+        Self {
+            id: observation.id,
+            cluster: observation.cluster,
+            term: state.term,
+            leads: state.leads,
+            committed: state.committed.max(before.map_or(0, |of| of.committed)),
+            voters: state.voters.clone(),
+        }
+    }
+}
+
+impl Cluster {
+    /// The address of a host.
+    pub(crate) fn address(&self, number: u8) -> IpAddr {
+        self.hosts[&number].address.get()
+    }
+
+    /// Gives a stopped host another address. The former one is silent from now on.
+    pub(crate) fn move_to(&self, number: u8, address: IpAddr) {
+        let host = &self.hosts[&number];
+        assert!(!host.running.get());
+        self.net.power_off(host.address.replace(address));
+    }
+
+    /// Freezes the process of a host, like SIGSTOP, or lets it continue.
+    pub(crate) fn set_frozen(&self, number: u8, frozen: bool) {
+        if let Some(runtime) = &mut *self.hosts[&number].runtime.borrow_mut() {
+            runtime.frozen = frozen;
+        }
+    }
+
+    /// Sets the time that a sync takes on a host, and whether any completes.
+    pub(crate) fn set_disk_speed(&self, number: u8, latency: Duration, stalled: bool) {
+        let disk = self.hosts[&number].disk();
+        disk.set_sync_latency(latency);
+        disk.set_sync_suspended(stalled);
+    }
+
+    /// Makes the agent of a host stop without leaving, like SIGTERM.
+    pub(crate) fn terminate(&self, number: u8) {
+        self.send_request(number, Request::Stop);
+    }
+
+    /// Whether a host has a process, which may still be starting or exiting.
+    pub(crate) fn has_process(&self, number: u8) -> bool {
+        self.hosts[&number].runtime.borrow().is_some()
+    }
+
+    /// A new client of the API of a host. It connects over loopback, so faults of the network do not affect it.
+    pub(crate) fn client(&self, number: u8) -> agent_client::Client {
+        self.hosts[&number].client().0
+    }
+
+    /// Reads something from the agent of a host, with the clock of that host. `None` if it is not up.
+    pub(crate) fn ask<T>(&self, number: u8, read: impl FnOnce(&Node) -> T) -> Option<T> {
+        let host = &self.hosts[&number];
+        let runtime = host.runtime.borrow();
+        let _entered = runtime.as_ref()?.enter();
+        host.node.borrow().as_ref().map(read)
+    }
+
+    /// The Raft state on the disk of a host, as last observed. `None` if no server has run on that disk.
+    pub(crate) fn raft(&self, number: u8) -> Option<RaftView> {
+        self.hosts[&number].raft.borrow().clone()
+    }
+
+    /// Whether the disk of a host has every committed entry of its cluster.
+    pub(crate) fn has_all_committed(&self, number: u8) -> bool {
+        let (rules, disk) = (
+            &self.timeline_of(number).rules,
+            &self.hosts[&number].disk_number,
+        );
+        let raft = self.raft(number);
+        raft.is_some_and(|raft| rules.has_all_committed(raft.id, disk.get()))
+    }
+}

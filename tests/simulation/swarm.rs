@@ -1,0 +1,288 @@
+//! The scenario that nobody scripted: its seed draws a topology and overlapping faults, and a checker that knows the
+//! faults decides what the agents owe at each moment.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `plan.rs`, `topology.rs`, `draw.rs` | the plan as data, and how a seed draws it |
+//! | `formation.rs`, `actions.rs`, `snapshots.rs`, `faults.rs` | carry it out |
+//! | `services.rs` | starts stopped agents again, as a service manager does |
+//! | `probes.rs` | writes and reads through every agent |
+//! | `progress.rs` | checks while faults last: writes, readiness, status |
+//! | `losses.rs` | where the guarantees accept a loss |
+//! | `ending.rs`, `remedies.rs` | after the faults: the cluster gets well by itself, or by the printed remedies |
+//! | `shrink.rs` | cuts a failed plan down |
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::rc::Rc;
+use std::time::Duration;
+
+use agent_client::Client;
+use agent_env::SeededRandom;
+use agent_raft::RaftId;
+use serde::Serialize;
+use uuid::Uuid;
+
+use self::faults::Faults;
+use self::losses::Losses;
+use self::plan::{Action, Plan, word};
+use self::probes::Probes;
+use self::progress::Progress;
+use self::services::Service;
+use self::topology::{HOSTS, ROOT_TOKEN, Topology};
+use crate::cluster::{Backup, Cluster, Runtime};
+
+mod actions;
+mod draw;
+mod ending;
+mod faults;
+mod formation;
+mod losses;
+mod plan;
+mod probes;
+mod progress;
+mod remedies;
+mod services;
+mod shrink;
+mod snapshots;
+mod topology;
+
+pub(crate) use shrink::shrink;
+
+/// Environment variable with a plan that replaces the one of the seed.
+const PLAN: &str = "PLAN";
+
+/// Environment variable with names of [`Broken`] rules that are not checked while faults last, to look past a known bug.
+const IGNORE: &str = "IGNORE";
+
+/// Simulated time of a step, and the usual latency of the network.
+const STEP: Duration = Duration::from_millis(5);
+
+/// Interval of the checks while faults last.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Timeout of a command that a person runs.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The rule that a run has broken. A plan is cut down for as long as it breaks the same one.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Broken {
+    /// A rule of Raft, or the number of clusters.
+    Safety,
+    LostWrite,
+    /// An agent exits with an error.
+    Exit,
+    /// Rule 13: a working majority takes no writes.
+    NoWrites,
+    /// Rule 13: the faults have ended, and an agent or datacenter does not follow.
+    NotBack,
+    /// Rule 14: the printed remedies do not work.
+    DeadEnd,
+    /// Rule 15.
+    EmptyAnswer,
+    /// Rule 10.
+    OtherCluster,
+    /// Rule 12.
+    FalseReady,
+    /// The status shows no problem although there is one.
+    MissedProblem,
+    /// The status shows a problem although there is none.
+    FalseProblem,
+    /// A command reports a success that did not happen.
+    FalseSuccess,
+    /// A restore has lowered an index.
+    LowerIndex,
+}
+
+/// A run.
+struct Swarm {
+    cluster: Cluster,
+    topology: Topology,
+    random: SeededRandom,
+    /// Runs the probes and the commands of people. No fault affects it.
+    outside: Runtime,
+    faults: Faults,
+    /// The agents that are meant to run.
+    services: BTreeMap<u8, Service>,
+    /// The last copy of each disk, with its commit index.
+    backups: BTreeMap<u8, (Backup, u64)>,
+    snapshot: Option<snapshots::Snapshot>,
+    /// The last leader of the primary datacenter.
+    leader: Option<Leader>,
+    probes: Probes,
+    progress: Progress,
+    losses: Losses,
+    next_check: Duration,
+    /// What has happened, for the message of a failure.
+    journal: Vec<String>,
+}
+
+#[derive(Debug, Clone)]
+struct Leader {
+    host: u8,
+    cluster: Option<Uuid>,
+    voters: Vec<BTreeSet<RaftId>>,
+}
+
+/// Runs the plan of the seed, or the one in `PLAN`.
+pub(crate) fn swarm(seed: u64) -> u64 {
+    print_plan(seed);
+    let plan = plan_of(seed);
+    let mut swarm = Swarm::new(seed, plan.topology);
+    swarm.form();
+    let start = swarm.now();
+    for event in &plan.events {
+        swarm.run((start + event.at).saturating_sub(swarm.now()));
+        swarm.carry_out(event);
+    }
+    while !swarm.faults.0.is_empty() {
+        swarm.step();
+    }
+    swarm.end();
+    swarm.cluster.digest()
+}
+
+/// Prints the plan of a seed without running it.
+pub(crate) fn print_plan(seed: u64) {
+    println!("swarm: seed {seed}: {}", plan_of(seed));
+}
+
+fn plan_of(seed: u64) -> Plan {
+    match std::env::var(PLAN) {
+        Ok(text) => text.parse().expect("PLAN is a plan"),
+        Err(_) => draw::plan(seed),
+    }
+}
+
+impl Swarm {
+    fn new(seed: u64, topology: Topology) -> Self {
+        let mut cluster = Cluster::new(seed, HOSTS);
+        cluster.set_step_time(STEP);
+        // The usual clients write too much for runs of minutes, and know nothing of restores.
+        cluster.shared.stopped.set(true);
+        cluster.shared.counter.stopped.set(true);
+        Self {
+            cluster,
+            topology,
+            random: SeededRandom::new(seed.rotate_left(32)),
+            outside: Runtime::start("outside".to_owned(), std::future::pending()),
+            faults: Faults::default(),
+            services: BTreeMap::new(),
+            backups: BTreeMap::new(),
+            snapshot: None,
+            leader: None,
+            probes: Probes::default(),
+            progress: Progress::default(),
+            losses: Losses::default(),
+            next_check: Duration::ZERO,
+            journal: Vec::new(),
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.cluster.now()
+    }
+
+    fn step(&mut self) {
+        if self.faults.expire(self.now()) {
+            self.faults.apply(&self.cluster);
+        }
+        self.manage_services();
+        self.watch_exposure();
+        self.send_probes();
+        self.outside.run_for(STEP);
+        if let Err(violation) = self.cluster.try_step() {
+            self.fail(Broken::Safety, violation);
+        }
+        self.receive_probes();
+        if self.now() >= self.next_check {
+            self.next_check = self.now() + CHECK_INTERVAL;
+            self.check_progress();
+        }
+    }
+
+    fn run(&mut self, time: Duration) {
+        let until = self.now() + time;
+        while self.now() < until {
+            self.step();
+        }
+    }
+
+    /// Runs until `condition` holds, for at most `limit`, and returns its last result.
+    fn wait(
+        &mut self,
+        limit: Duration,
+        condition: impl Fn(&Self) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let until = self.now() + limit;
+        loop {
+            let result = condition(self);
+            if result.is_ok() || self.now() >= until {
+                return result;
+            }
+            self.run(CHECK_INTERVAL);
+        }
+    }
+
+    /// Runs until a command has ended.
+    fn call<T: 'static>(&mut self, command: impl Future<Output = T> + 'static) -> T {
+        let result = Rc::new(RefCell::new(None));
+        let slot = Rc::clone(&result);
+        self.outside.spawn(async move {
+            slot.replace(Some(command.await));
+        });
+        loop {
+            self.step();
+            if let Some(result) = result.take() {
+                return result;
+            }
+        }
+    }
+
+    /// A client of a host's agent, with the management token.
+    fn api(&self, host: u8) -> Client {
+        let client = self.cluster.client(host).with_timeout(COMMAND_TIMEOUT);
+        match self.topology.acls {
+            true => client.with_token(ROOT_TOKEN).expect("a valid header"),
+            false => client,
+        }
+    }
+
+    /// Whether the agent of a host runs, and has not been told to stop.
+    fn is_running(&self, host: u8) -> bool {
+        let is_stopping = |service: &Service| service.kill_at.is_some();
+        self.cluster.is_up(host) && !self.services.get(&host).is_some_and(is_stopping)
+    }
+
+    /// Whether it also gets CPU time, and its disk works.
+    fn is_working(&self, host: u8) -> bool {
+        self.is_running(host)
+            && !self.faults.has(host, Action::Freeze)
+            && !self.faults.has(host, Action::StallDisk)
+    }
+
+    fn note(&mut self, what: impl Display) {
+        tracing::warn!(target: "swarm", "{what}");
+        let line = format!("{:>9.3} {what}", self.now().as_secs_f64());
+        self.journal.push(line);
+    }
+
+    /// Fails, unless the rule is ignored.
+    fn report(&self, rule: Broken, what: impl Display) {
+        let ignored = std::env::var(IGNORE).unwrap_or_default();
+        if !ignored.split(',').any(|name| name == word(rule)) {
+            self.fail(rule, what);
+        }
+    }
+
+    fn fail(&self, rule: Broken, what: impl Display) -> ! {
+        let (journal, now) = (self.journal.join("\n"), self.now());
+        panic!(
+            "{journal}\n{}{} after {now:?}: {what}",
+            shrink::MARK,
+            word(rule)
+        );
+    }
+}

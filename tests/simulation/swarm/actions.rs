@@ -1,0 +1,175 @@
+//! Carries out the events of a plan.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use agent_env::{Keep, Random as _};
+
+use super::faults::Fault;
+use super::plan::{Action, Event, Target, word};
+use super::topology::{COPY, Formation, is_remote, name};
+use super::{Broken, Swarm};
+
+/// How long a person waits for a transfer of leadership.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(6);
+
+impl Swarm {
+    pub(super) fn carry_out(&mut self, event: &Event) {
+        let (action, lasts) = (event.action, event.lasts);
+        let hosts = self.resolve(&event.target);
+        self.note(format!("{} {hosts:?} for {lasts:?}", word(action)));
+        let Some(&first) = hosts.first() else {
+            return;
+        };
+        match action {
+            Action::Transfer => self.transfer(first),
+            Action::BackUp => hosts.iter().for_each(|host| self.back_up(*host)),
+            Action::Copy => self.start_copy(first, lasts),
+            Action::Save => self.save(),
+            Action::Restore => self.restore(),
+            Action::Drill => self.start_drill(lasts),
+            Action::Recover => {
+                let recovered = hosts.into_iter().find(|host| self.recover(*host).is_ok());
+                recovered.into_iter().for_each(|host| self.kill(host));
+            }
+            Action::Rebuild => {
+                self.rebuild();
+                self.add_fault(action, self.topology.servers(), lasts);
+            }
+            _ => {
+                let hosts = hosts.into_iter().filter(|host| self.strike(action, *host));
+                let hosts = hosts.collect();
+                self.add_fault(action, hosts, lasts);
+            }
+        }
+        // The fault may be over before the next regular check.
+        self.check_progress();
+        self.watch_exposure();
+    }
+
+    fn resolve(&self, target: &Target) -> Vec<u8> {
+        let leader = self.leader.as_ref().map_or(1, |leader| leader.host);
+        let (mut hosts, agents) = (self.topology.servers(), self.topology.agents());
+        match target {
+            Target::Leader => hosts.retain(|host| *host == leader),
+            Target::Followers => hosts.retain(|host| *host != leader),
+            Target::Hosts(named) => hosts.clone_from(named),
+        }
+        // A plan that was cut down may name hosts that its topology no longer has.
+        hosts.retain(|host| agents.contains(host));
+        hosts
+    }
+
+    pub(super) fn add_fault(&mut self, action: Action, hosts: Vec<u8>, lasts: Duration) {
+        let since = self.now();
+        self.faults.0.push(Fault {
+            action,
+            hosts,
+            since,
+            until: since + lasts,
+        });
+        self.faults.apply(&self.cluster);
+    }
+
+    /// Does to a host what begins a fault. Returns whether that was possible.
+    fn strike(&mut self, action: Action, host: u8) -> bool {
+        let address = self.cluster.address(host);
+        match action {
+            Action::Crash => self.kill(host),
+            Action::PowerLoss => self.cluster.crash(host, Keep::Torn(&self.random)),
+            Action::Silence => self.cluster.net.silence_connections(address),
+            Action::HalfOpen => self.cluster.net.forget_connections(address),
+            Action::Restart => self.terminate(host),
+            Action::Leave => return self.leave(host),
+            Action::Wipe => return self.wipe(host),
+            Action::RollBack | Action::RollBackFiles => return self.roll_back(action, host),
+            Action::Move => {
+                self.kill(host);
+                let [high, low] = (self.random.next_u64() as u16).to_be_bytes();
+                let address = Ipv4Addr::new(10, high, low, host);
+                self.cluster.move_to(host, address.into());
+            }
+            _ => {}
+        }
+        true
+    }
+
+    fn leave(&mut self, host: u8) -> bool {
+        if !self.is_running(host) {
+            return false;
+        }
+        self.cluster.leave(host);
+        self.expect_exit(host);
+        self.losses.unbound_clients.insert(host);
+        if self.topology.formation == Formation::Star && host == 1 {
+            self.need_person("n1 has left, and has no join list");
+        }
+        true
+    }
+
+    /// The last disk with the data stays: losing that, too, is a rebuild.
+    fn wipe(&mut self, host: u8) -> bool {
+        let has_data = |other: u8| {
+            let raft = self.cluster.raft(other);
+            other != host && raft.is_some_and(|raft| raft.committed > 0)
+        };
+        let servers = self.topology.servers();
+        if is_remote(host) || (servers.contains(&host) && !servers.into_iter().any(has_data)) {
+            return false;
+        }
+        self.kill(host);
+        self.cluster.wipe(host);
+        self.losses.unbound_clients.insert(host);
+        true
+    }
+
+    pub(super) fn back_up(&mut self, host: u8) {
+        let raft = self.cluster.raft(host).filter(|raft| raft.committed > 0);
+        if let Some(raft) = raft.filter(|_| self.cluster.is_up(host)) {
+            let backup = self.cluster.back_up(host);
+            self.backups.insert(host, (backup, raft.committed));
+        }
+    }
+
+    fn roll_back(&mut self, action: Action, host: u8) -> bool {
+        let Some((backup, committed)) = self.backups.get(&host) else {
+            return false;
+        };
+        let is_by_file = action == Action::RollBackFiles && self.cluster.is_up(host);
+        let later = is_by_file.then(|| self.cluster.back_up(host));
+        let mixed = later.and_then(|later| backup.with_json_files_of(&later));
+        self.cluster.crash(host, Keep::Everything);
+        self.cluster.restore(host, mixed.as_ref().unwrap_or(backup));
+        self.expose_rollback(host, *committed);
+        true
+    }
+
+    fn start_copy(&mut self, original: u8, lasts: Duration) {
+        let raft = self.cluster.raft(original);
+        let is_possible = self.cluster.is_up(original) && !self.cluster.has_process(COPY);
+        let Some(raft) = raft.filter(|_| is_possible) else {
+            return;
+        };
+        let backup = self.cluster.back_up(original);
+        self.cluster.restore(COPY, &backup);
+        self.expose_copy(original, raft.committed);
+        self.add_fault(Action::Copy, vec![COPY], lasts);
+        self.start(COPY, &self.topology.settings(original, None));
+    }
+
+    fn transfer(&mut self, to: u8) {
+        let id = self.cluster.node_id(to);
+        let mut hosts = self.topology.primary().into_iter();
+        let Some((via, id)) = hosts.rfind(|host| self.is_working(*host)).zip(id) else {
+            return;
+        };
+        let was_stopped = !self.cluster.has_process(to);
+        let api = self.api(via).with_timeout(TRANSFER_TIMEOUT);
+        let result =
+            self.call(async move { api.raft_transfer_leader(Some(&id.to_string())).await });
+        if result.is_ok() && was_stopped && !self.cluster.has_process(to) {
+            let what = format!("a transfer to {} succeeds, which is stopped", name(to));
+            self.report(Broken::FalseSuccess, what);
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! Draws the plan of a seed. Pure.
+//!
+//! Each seed uses only a few kinds of episodes, so that rare combinations get a long run. A change here gives every
+//! seed another plan: find the seeds in `OLD_BUGS` again afterwards.
+
+use std::time::Duration;
+
+use agent_env::{Random as _, SeededRandom};
+
+use super::plan::{Action, Event, Plan, Target};
+use super::topology::{Formation, Topology};
+
+/// Faults that end by themselves, and what people do to one agent after another.
+const FAULTS: &[Action] = &[
+    Action::Crash,
+    Action::PowerLoss,
+    Action::Freeze,
+    Action::SlowDisk,
+    Action::StallDisk,
+    Action::Isolate,
+    Action::CutLinks,
+    Action::Mute,
+    Action::Deafen,
+    Action::Firewall,
+    Action::Silence,
+    Action::HalfOpen,
+    Action::Lossy,
+    Action::SlowNetwork,
+    Action::Restart,
+    Action::Leave,
+    Action::Move,
+    Action::Transfer,
+];
+
+/// The actions that name the episodes about disks and data. Those with many variants are there twice.
+const EPISODES: &[Action] = &[
+    Action::StallDisk,
+    Action::Wipe,
+    Action::Wipe,
+    Action::RollBack,
+    Action::RollBack,
+    Action::RollBackFiles,
+    Action::Copy,
+    Action::Restore,
+    Action::Rebuild,
+    Action::Rebuild,
+    Action::Drill,
+    Action::Recover,
+];
+
+/// Faults that may go on for a minority when all others have ended.
+const OUTAGES: &[Action] = &[
+    Action::PowerLoss,
+    Action::Freeze,
+    Action::StallDisk,
+    Action::Isolate,
+    Action::Mute,
+    Action::Deafen,
+    Action::Firewall,
+];
+
+/// How long they go on, in milliseconds: longer than every time limit of the checks.
+const OUTAGE_MS: u64 = 30_000;
+
+/// The plan of a seed.
+pub(super) fn plan(seed: u64) -> Plan {
+    // Mixed, because the cluster draws from a generator with the plain seed.
+    let random = SeededRandom::new(SeededRandom::new(seed).next_u64());
+    let topology = topology(&random);
+    let mut draw = Draw {
+        random,
+        topology,
+        events: Vec::new(),
+    };
+    let kinds: Vec<Action> = (0..draw.between(1, 3))
+        .map(|_| draw.pick(if draw.one_in(2) { FAULTS } else { EPISODES }))
+        .collect();
+    let mut at = 0;
+    for turn in 0..kinds.len() + draw.between(0, 3) as usize {
+        draw.episode(kinds[turn % kinds.len()], at);
+        at = draw.next_start();
+    }
+    if topology.servers > 1 && draw.one_in(4) {
+        draw.outage_of_minority();
+    }
+    // Without its address in a join list, nobody could find the first server again.
+    let is_possible =
+        |event: &Event| event.action != Action::Move || topology.formation != Formation::Star;
+    let mut events: Vec<Event> = draw.events.into_iter().filter(is_possible).collect();
+    events.sort_by_key(|event| event.at);
+    Plan { topology, events }
+}
+
+fn topology(random: &SeededRandom) -> Topology {
+    let pick = |choices: &[u8]| choices[random.below(choices.len() as u64) as usize];
+    let servers = pick(&[1, 3, 3, 3, 3, 3, 3, 5]);
+    Topology {
+        servers,
+        clients: pick(&[0, 1, 1, 2]),
+        remote: pick(&[0, 0, 0, 0, 0, 0, 0, 1, 1, 3]),
+        formation: match pick(&[0, 0, 1, 2]) {
+            1 if servers > 1 => Formation::Manual,
+            2 if servers > 1 => Formation::Star,
+            _ => Formation::Expect,
+        },
+        acls: random.below(2) == 0,
+        short_log: random.below(2) == 0,
+    }
+}
+
+/// A plan in the making. Times are in milliseconds.
+struct Draw {
+    random: SeededRandom,
+    topology: Topology,
+    events: Vec<Event>,
+}
+
+impl Draw {
+    fn episode(&mut self, kind: Action, at: u64) {
+        match kind {
+            Action::StallDisk => self.stall(at),
+            Action::RollBack | Action::RollBackFiles => self.rollback(kind, at),
+            Action::Restore | Action::Rebuild | Action::Drill => self.restore(kind, at),
+            Action::Recover => self.recovery(at),
+            Action::Copy | Action::Transfer => {
+                let server = Target::Hosts(self.servers(1).0);
+                self.add(at, kind, server, self.duration());
+            }
+            _ => self.add(at, kind, self.target(), self.duration()),
+        }
+    }
+
+    /// Disks stall, often while an election begins.
+    fn stall(&mut self, at: u64) {
+        let lasts = self.duration().max(self.between(0, 30_000));
+        self.add(at, Action::StallDisk, self.target(), lasts);
+        if !self.one_in(3) {
+            let cause = self.pick(&[Action::Restart, Action::Crash, Action::Isolate]);
+            let at = at + self.between(0, 500);
+            self.add(at, cause, Target::Leader, self.between(0, 2000));
+        }
+    }
+
+    /// Disks are copied and put back, often while something happens to the other servers.
+    fn rollback(&mut self, kind: Action, at: u64) {
+        let (all, majority) = (self.topology.servers, self.topology.servers / 2 + 1);
+        let (hosts, others) = self.servers(self.pick(&[1, majority, majority, majority, all]));
+        let (hosts, others) = (Target::Hosts(hosts), Target::Hosts(others));
+        // Without it, they return to an earlier copy, which may be from the bootstrap.
+        if self.topology.formation != Formation::Manual || !self.one_in(3) {
+            self.add(at, Action::BackUp, hosts.clone(), 0);
+        }
+        let (back, down) = (at + self.between(3000, 7000), self.between(0, 500));
+        self.add(back, kind, hosts.clone(), down);
+        match self.between(0, 4) {
+            0 => self.add(at + 100, Action::Move, others, 0),
+            1 | 2 => {
+                // It ends around their first election.
+                let fault = self.pick(&[Action::Freeze, Action::Freeze, Action::Isolate]);
+                let before = self.pick(&[0, 2000]);
+                let lasts = before + down + self.between(300, 1800);
+                self.add(back - before, fault, others, lasts);
+                if self.one_in(2) {
+                    self.add(back, Action::SlowDisk, hosts, 4000);
+                }
+            }
+            3 => self.add(back, self.pick(FAULTS), others, self.duration()),
+            _ => {}
+        }
+    }
+
+    /// A snapshot is restored once or twice: into the same servers, into new ones, or for a drill.
+    fn restore(&mut self, kind: Action, mut at: u64) {
+        let servers = Target::Hosts(self.topology.servers());
+        self.add(at, Action::Save, servers.clone(), 0);
+        if kind == Action::Drill {
+            self.add(at + 500, kind, servers, self.between(10_000, 20_000));
+            for restart in 1..=self.between(1, 5) {
+                let clients = Target::Hosts(self.topology.clients());
+                self.add(at + 2500 * restart, Action::Crash, clients, 0);
+            }
+            return;
+        }
+        for _ in 0..self.between(1, 2) {
+            at += self.between(500, 3000);
+            if kind == Action::Rebuild {
+                self.add(at, kind, servers.clone(), self.between(0, 2000));
+                if self.one_in(3) {
+                    self.add(at, Action::Move, servers.clone(), 0);
+                }
+                at += self.between(2000, 5000);
+            }
+            if kind == Action::Restore || !self.one_in(4) {
+                self.add(at, Action::Restore, servers.clone(), 0);
+            }
+            at += self.pick(&[0, 20_000]);
+        }
+    }
+
+    /// A majority is lost, or only seems to be, and the others are recovered.
+    fn recovery(&mut self, at: u64) {
+        let (lost, others) = self.servers(self.topology.servers / 2 + 1);
+        let loss = self.pick(&[Action::Wipe, Action::PowerLoss, Action::Isolate]);
+        self.add(at, loss, Target::Hosts(lost), self.between(16_000, 25_000));
+        self.add(at + 15_000, Action::Recover, Target::Hosts(others), 0);
+    }
+
+    /// One fault of a minority outlasts all others.
+    fn outage_of_minority(&mut self) {
+        let ends = self.events.iter().map(|event| event.at + event.lasts);
+        let end = ends.max().unwrap_or_default().as_millis() as u64;
+        let at = self.between(0, end);
+        let target = match self.between(0, 1) {
+            0 => Target::Leader,
+            _ => Target::Hosts(self.servers(self.topology.servers / 2).0),
+        };
+        self.add(at, self.pick(OUTAGES), target, end - at + OUTAGE_MS);
+    }
+
+    /// The start of the next episode: close to the start or end of another event, or a few seconds after one.
+    fn next_start(&self) -> u64 {
+        let choice = self.random.below(self.events.len() as u64) as usize;
+        let Some(event) = self.events.get(choice) else {
+            return 0;
+        };
+        let anchor = self.pick(&[event.at, event.at, event.at + event.lasts]);
+        anchor.as_millis() as u64 + self.between(0, self.pick(&[100, 1000, 6000]))
+    }
+
+    fn target(&self) -> Target {
+        let topology = self.topology;
+        Target::Hosts(match self.between(0, 11) {
+            0 | 1 => return Target::Leader,
+            2 | 3 if topology.servers > 1 => return Target::Followers,
+            4 | 5 => self.servers(topology.servers / 2 + 1).0,
+            6 => topology.servers(),
+            7 => topology.agents(),
+            8 if topology.remote > 0 => topology.remote(),
+            8 | 9 => self.servers(1).0,
+            _ => vec![self.pick(&topology.agents())],
+        })
+    }
+
+    /// Mostly shorter than failure detection, sometimes minutes.
+    fn duration(&self) -> u64 {
+        match self.between(0, 39) {
+            0..=19 => self.between(0, 2000),
+            20..=32 => self.between(2000, 12_000),
+            33..=38 => self.between(12_000, 40_000),
+            _ => self.between(40_000, 180_000),
+        }
+    }
+
+    /// `count` random servers of the primary datacenter, and the others.
+    fn servers(&self, count: u8) -> (Vec<u8>, Vec<u8>) {
+        let mut others = self.topology.servers();
+        let choose = |_| others.remove(self.random.below(others.len() as u64) as usize);
+        let mut chosen: Vec<u8> = (0..count).map(choose).collect();
+        chosen.sort_unstable();
+        (chosen, others)
+    }
+
+    fn add(&mut self, at: u64, action: Action, target: Target, lasts: u64) {
+        if target != Target::Hosts(Vec::new()) {
+            self.events.push(Event {
+                at: Duration::from_millis(at),
+                action,
+                target,
+                lasts: Duration::from_millis(lasts),
+            });
+        }
+    }
+
+    fn between(&self, least: u64, most: u64) -> u64 {
+        least + self.random.below(most - least + 1)
+    }
+
+    fn one_in(&self, n: u64) -> bool {
+        self.random.below(n) == 0
+    }
+
+    fn pick<T: Copy>(&self, choices: &[T]) -> T {
+        choices[self.random.below(choices.len() as u64) as usize]
+    }
+}

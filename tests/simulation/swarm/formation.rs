@@ -1,0 +1,75 @@
+//! Brings the topology up, with the data that no agent may ever deny.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::probes::{BASE_KEY, BASE_VALUE, READER_TOKEN};
+use super::topology::Formation;
+use super::{Broken, Swarm};
+
+/// Time limit for each stage. Without faults it takes seconds.
+const STAGE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Time in which all servers apply what is committed.
+const APPLY_TIME: Duration = Duration::from_millis(500);
+
+/// The built-in policy `global-management`.
+const MANAGEMENT_POLICY: &str = "00000000-0000-0000-0000-000000000001";
+
+impl Swarm {
+    pub(super) fn form(&mut self) {
+        let topology = self.topology;
+        self.allow_new_cluster();
+        if topology.remote > 0 {
+            self.allow_new_cluster();
+        }
+        let is_manual = topology.formation == Formation::Manual;
+        if is_manual {
+            self.install(1);
+            self.service(1).bootstrap_expect = Some(1);
+            self.write_base_data();
+            self.run(APPLY_TIME);
+            self.back_up(1);
+        }
+        for host in topology.agents() {
+            self.install(host);
+        }
+        if is_manual {
+            self.wait_until_formed();
+            self.terminate(1);
+        } else {
+            self.write_base_data();
+        }
+        self.wait_until_formed();
+        self.run(APPLY_TIME);
+        self.losses.has_base_data = true;
+        self.note("the cluster has formed");
+    }
+
+    fn wait_until_formed(&mut self) {
+        if let Err(why) = self.wait(STAGE_TIME_MAX, Self::check_well) {
+            self.fail(Broken::NotBack, format!("the cluster does not form: {why}"));
+        }
+    }
+
+    fn write_base_data(&mut self) {
+        let service =
+            json!({"Node": "external", "Address": "10.1.1.1", "Service": {"Service": "web"}});
+        let token = json!({"SecretID": READER_TOKEN, "Policies": [{"ID": MANAGEMENT_POLICY}]});
+        let mut writes = vec![
+            (BASE_KEY, BASE_VALUE.to_owned()),
+            ("/v1/catalog/register", service.to_string()),
+        ];
+        writes.extend(
+            self.topology
+                .acls
+                .then(|| ("/v1/acl/token", token.to_string())),
+        );
+        for (path, body) in writes {
+            if let Err(why) = self.put_with_retries(&[1], path, body.into(), STAGE_TIME_MAX) {
+                self.fail(Broken::NotBack, format!("the cluster does not form: {why}"));
+            }
+        }
+    }
+}

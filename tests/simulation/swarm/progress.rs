@@ -1,0 +1,201 @@
+//! What must hold while faults last: a working majority takes writes, ready means writable, and the status shows a
+//! broken server.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use agent::node::Node;
+use agent_raft::RaftId;
+
+use super::ending::status;
+use super::plan::Action;
+use super::{Broken, CHECK_INTERVAL, Leader, Swarm, probes};
+use crate::cluster::RaftView;
+
+/// The limit of rule 13.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// How long a server may stay ready without taking part in a write.
+const READY_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// Time after which the status must show a broken server: several rounds of failure detection.
+const NOTICE_TIME: Duration = Duration::from_secs(25);
+
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Each working majority, and since when it has been one.
+    majorities: BTreeMap<Vec<u8>, Duration>,
+    /// Since when each ready server has been ready.
+    ready: BTreeMap<u8, Duration>,
+    /// The faults about which the status was asked, by their start.
+    asked: BTreeSet<Duration>,
+    /// Those for which it has shown no problem, and who was asked.
+    missed: Rc<RefCell<Vec<(Duration, u8)>>>,
+}
+
+impl Swarm {
+    pub(super) fn check_progress(&mut self) {
+        self.find_leader();
+        self.check_writes();
+        self.check_readiness();
+        self.check_status_of_faults();
+    }
+
+    pub(super) fn is_ready(&self, host: u8) -> bool {
+        self.cluster.ask(host, Node::not_ready) == Some(None)
+    }
+
+    /// The highest commit index in the primary datacenter.
+    pub(super) fn committed(&self) -> u64 {
+        let servers = self.topology.servers().into_iter();
+        let indexes = servers.filter_map(|host| Some(self.cluster.raft(host)?.committed));
+        indexes.max().unwrap_or(0)
+    }
+
+    fn find_leader(&mut self) {
+        let servers = self.topology.servers().into_iter();
+        let running = servers.filter(|host| self.cluster.is_up(*host));
+        let states = running.filter_map(|host| Some((host, self.cluster.raft(host)?)));
+        let leaders = states.filter(|(_, raft)| raft.leads);
+        if let Some((host, raft)) = leaders.max_by_key(|(_, raft)| raft.term) {
+            let (cluster, voters) = (raft.cluster, raft.voters);
+            self.leader = Some(Leader {
+                host,
+                cluster,
+                voters,
+            });
+        }
+    }
+
+    /// The sets of servers that owe writes: they work, reach each other, have all committed entries, and are a majority
+    /// in every configuration that may be in effect.
+    pub(super) fn working_majorities(&self) -> Vec<Vec<u8>> {
+        let Some(leader) = self.leader.as_ref().filter(|_| !self.losses.is_forked) else {
+            return Vec::new();
+        };
+        let servers = self.topology.servers().into_iter();
+        let working: Vec<(u8, RaftView)> = servers
+            .filter(|host| self.is_working(*host))
+            .filter_map(|host| Some((host, self.cluster.raft(host)?)))
+            .filter(|(_, raft)| raft.cluster == leader.cluster && !raft.voters.is_empty())
+            .collect();
+        let majority = |subset: u32| {
+            let chosen = working.iter().enumerate();
+            let chosen =
+                chosen.filter_map(|(bit, server)| (subset >> bit & 1 == 1).then_some(server));
+            let ids: BTreeSet<RaftId> = chosen.clone().map(|(_, raft)| raft.id).collect();
+            let configurations = chosen.clone().flat_map(|(_, raft)| &raft.voters);
+            let hosts: Vec<u8> = chosen.map(|(host, _)| *host).collect();
+            let reaches_all = |one: &u8| {
+                hosts
+                    .iter()
+                    .all(|other| self.faults.are_linked(*one, *other))
+            };
+            let owes = configurations
+                .chain(&leader.voters)
+                .all(|voters| voters.intersection(&ids).count() > voters.len() / 2)
+                && hosts.iter().all(reaches_all)
+                && hosts
+                    .iter()
+                    .any(|host| self.cluster.has_all_committed(*host));
+            owes.then_some(hosts)
+        };
+        (1..1 << working.len()).filter_map(majority).collect()
+    }
+
+    /// When the primary datacenter last acknowledged a write.
+    fn last_write(&self) -> Duration {
+        let hosts = self.topology.primary().into_iter();
+        let times = hosts.filter_map(|host| self.probes.written.get(&host).copied());
+        times.max().unwrap_or_default()
+    }
+
+    fn check_writes(&mut self) {
+        let (now, written) = (self.now(), self.last_write());
+        let before = std::mem::take(&mut self.progress.majorities);
+        // Only the time since the last write counts.
+        if now - written <= CHECK_INTERVAL {
+            return;
+        }
+        for hosts in self.working_majorities() {
+            let since = before.get(&hosts).copied().unwrap_or(now);
+            if now - since > WRITE_TIME_MAX + probes::INTERVAL {
+                let what = format!(
+                    "the majority {hosts:?} works since {since:?}, and takes no write: {}",
+                    self.describe()
+                );
+                self.report(Broken::NoWrites, what);
+            }
+            self.progress.majorities.insert(hosts, since);
+        }
+    }
+
+    fn check_readiness(&mut self) {
+        let (now, written) = (self.now(), self.last_write());
+        for host in self.topology.servers() {
+            if self.faults.has(host, Action::Freeze) || !self.is_ready(host) {
+                self.progress.ready.remove(&host);
+                continue;
+            }
+            let since = *self.progress.ready.entry(host).or_insert(now);
+            let is_too_long = |other: Duration| now - since.max(other) > READY_TIME_MAX;
+            let mut stalls = self.faults.of(host, Action::StallDisk);
+            if stalls.any(|stall| is_too_long(stall.since)) {
+                let what = format!("n{host} is ready although its disk is stalled");
+                self.report(Broken::FalseReady, what);
+            } else if is_too_long(written) {
+                let what = format!(
+                    "n{host} is ready although no write succeeds: {}",
+                    self.describe()
+                );
+                self.report(Broken::FalseReady, what);
+            }
+        }
+    }
+
+    fn check_status_of_faults(&mut self) {
+        let now = self.now();
+        let Some(leader) = self.leader.as_ref().filter(|_| !self.losses.is_forked) else {
+            return;
+        };
+        let is_voter = |host: &u8| {
+            let raft = self.cluster.raft(*host);
+            raft.is_some_and(|raft| leader.voters.iter().all(|of| of.contains(&raft.id)))
+        };
+        let missed = self.progress.missed.take();
+        for fault in &self.faults.0 {
+            use Action::{Crash, Deafen, Freeze, Isolate, Mute, PowerLoss, StallDisk};
+            if !matches!(
+                fault.action,
+                Crash | PowerLoss | Freeze | StallDisk | Isolate | Mute | Deafen
+            ) || now - fault.since < NOTICE_TIME
+                || !fault.hosts.iter().any(is_voter)
+            {
+                continue;
+            }
+            if let Some((_, host)) = missed.iter().find(|(since, _)| *since == fault.since) {
+                let what = format!("the status on n{host} shows no problem during {fault:?}");
+                self.report(Broken::MissedProblem, what);
+            }
+            let mut others = self.topology.servers().into_iter();
+            let other = others.find(|host| !fault.hosts.contains(host) && self.is_working(*host));
+            if let Some(host) = other.filter(|_| self.progress.asked.insert(fault.since)) {
+                let (api, missed, since) = (
+                    self.api(host),
+                    Rc::clone(&self.progress.missed),
+                    fault.since,
+                );
+                self.outside.spawn(async move {
+                    if status(api)
+                        .await
+                        .is_ok_and(|status| status.problems.is_empty())
+                    {
+                        missed.borrow_mut().push((since, host));
+                    }
+                });
+            }
+        }
+    }
+}

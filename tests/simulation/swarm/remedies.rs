@@ -1,0 +1,221 @@
+//! A person who follows the steps of `agent status` to the letter.
+//!
+//! Commands run as they are printed. Steps in words are recognized by a phrase, and one without a known phrase does
+//! nothing. The person knows only which machines exist, and decides only what a step leaves open.
+
+use agent::node::Node;
+use agent_types::alarm::AlarmKind;
+use agent_types::diagnosis::{Problem, Step};
+
+use super::Swarm;
+use super::ending::status;
+use super::services::STOP_TIME_MAX;
+use super::topology::{is_remote, name};
+
+/// The round of remedies from which on the person gives up voters that run, and still do not return.
+const GIVE_UP_ROUND: usize = 2;
+
+/// Whether a step has changed anything, or the error of its command.
+type Outcome = Result<bool, String>;
+
+impl Swarm {
+    /// Follows the remedy of a problem that `asked` shows. Returns whether it has changed anything.
+    pub(super) fn follow(&mut self, asked: u8, problem: &Problem, round: usize) -> bool {
+        let mut has_changed = false;
+        for step in &problem.steps {
+            // The rest is an alternative for machines that are gone.
+            if step.text.starts_with("Only if") && !self.has_lost_quorum() && round < GIVE_UP_ROUND
+            {
+                break;
+            }
+            let outcome = match step.verb.as_str() {
+                "" => self.follow_words(asked, &step.text),
+                _ => self.run_command(asked, step),
+            };
+            if outcome != Ok(false) {
+                let (kind, text, command) = (problem.kind, &step.text, &step.command);
+                self.note(format!(
+                    "n{asked} shows {kind:?}: {text} {command} -> {outcome:?}"
+                ));
+            }
+            has_changed |= outcome == Ok(true);
+        }
+        self.start_disabled();
+        has_changed
+    }
+
+    fn run_command(&mut self, asked: u8, step: &Step) -> Outcome {
+        let host = self.host_named(&step.node).unwrap_or(asked);
+        let last = step.command.rsplit(' ').next().unwrap_or_default();
+        let argument = last.trim_matches('\'').to_owned();
+        let api = self.api(host);
+        let done = match step.verb.as_str() {
+            "status" | "watch" => return Ok(false),
+            "leave" => return self.run_leave(host),
+            "operator raft set-aside" => return self.set_aside(host),
+            "operator raft recover" => return self.recover(host).map(|()| true),
+            "force-leave" if self.host_named(&argument).is_some() => return Ok(false),
+            "force-leave" => self.call(async move { api.force_leave(&argument, false).await }),
+            "join" if step.command.contains("-wan") => {
+                self.call(async move { api.join_wan(&argument).await })
+            }
+            "join" => {
+                let joined = self.call(async move { api.join(&argument).await });
+                // It is often offered in case it helps, so the next remedy is followed, too.
+                return joined.map(|()| false).map_err(|error| error.to_string());
+            }
+            "operator raft remove-peer" => {
+                let id = argument.trim_start_matches("-id=").to_owned();
+                let mut hosts = self.topology.agents().into_iter();
+                if hosts.any(|host| self.cluster.node_id(host) == id.parse().ok()) {
+                    return Ok(false);
+                }
+                self.call(async move { api.raft_remove_peer_by_id(&id).await })
+            }
+            verb => panic!("the scenario cannot run `agent {verb}`"),
+        };
+        done.map(|()| true).map_err(|error| error.to_string())
+    }
+
+    fn follow_words(&mut self, asked: u8, text: &str) -> Outcome {
+        let has = |phrase: &str| text.contains(phrase);
+        if has("Decide which history to keep") {
+            self.give_up_other_history(asked)
+        } else if has("Run `agent leave` on its clients") {
+            self.give_up_other_cluster(asked)
+        } else if has("run `agent join` with the address") {
+            self.join_datacenter(asked)
+        } else if has("restart the agent on") {
+            let mut words = text.split([' ', '.', ',']);
+            let host = words.find_map(|word| self.host_named(word));
+            self.terminate(host.unwrap_or(asked));
+            Ok(true)
+        } else if has("Start ") {
+            Ok(self.start_disabled())
+        } else {
+            Ok(false)
+        }
+    }
+
+    fn host_named(&self, node: &str) -> Option<u8> {
+        let mut hosts = self.topology.agents().into_iter();
+        hosts.find(|host| name(*host) == node)
+    }
+
+    /// The servers of the datacenter of a host.
+    fn servers_beside(&self, host: u8) -> Vec<u8> {
+        match is_remote(host) {
+            true => self.topology.remote(),
+            false => self.topology.servers(),
+        }
+    }
+
+    /// The server whose data the person keeps: one that takes writes, or else the most advanced one.
+    fn best_server(&self, asked: u8) -> u8 {
+        let rank = |host: &u8| {
+            let committed = self.cluster.raft(*host).map(|raft| raft.committed);
+            (self.is_ready(*host), committed)
+        };
+        let servers = self.servers_beside(asked).into_iter();
+        servers.max_by_key(rank).unwrap_or(asked)
+    }
+
+    fn give_up_other_history(&mut self, asked: u8) -> Outcome {
+        let alarms = self.cluster.ask(self.best_server(asked), Node::alarms);
+        let alarms = alarms.into_iter().flatten();
+        let diverged = alarms.filter(|alarm| alarm.kind == AlarmKind::DivergedHistory);
+        let others: Vec<u8> = diverged
+            .filter_map(|alarm| self.host_named(&alarm.node))
+            .collect();
+        for host in &others {
+            self.set_aside(*host)?;
+        }
+        Ok(!others.is_empty())
+    }
+
+    fn give_up_other_cluster(&mut self, asked: u8) -> Outcome {
+        let best = self.best_server(asked);
+        let cluster_of = |swarm: &Self, host: u8| {
+            let member = swarm.cluster.ask(host, Node::local_member)?;
+            agent_gossip::affiliation::cluster_of(&member.tags)
+        };
+        let mut others = self.topology.agents();
+        others.retain(|host| {
+            let cluster = cluster_of(self, *host);
+            is_remote(*host) == is_remote(best)
+                && cluster.is_some()
+                && cluster != cluster_of(self, best)
+        });
+        for host in &others {
+            match self.topology.clients().contains(host) {
+                true => self.run_leave(*host)?,
+                false => self.set_aside(*host)?,
+            };
+        }
+        Ok(!others.is_empty())
+    }
+
+    fn join_datacenter(&mut self, host: u8) -> Outcome {
+        let (api, best) = (self.api(host), self.best_server(host));
+        if best == host {
+            return Ok(false);
+        }
+        let joined = self.call(async move { api.join(&name(best)).await });
+        joined.map(|()| true).map_err(|error| error.to_string())
+    }
+
+    /// `agent leave -node=NAME`. The agent stays stopped.
+    fn run_leave(&mut self, host: u8) -> Outcome {
+        let api = self.api(host);
+        self.service(host).is_disabled = true;
+        let left = self.call(async move {
+            api.self_().await?;
+            api.leave().await
+        });
+        left.map_err(|error| error.to_string())?;
+        self.expect_exit(host);
+        self.wait(STOP_TIME_MAX * 2, |swarm| {
+            match swarm.cluster.has_process(host) {
+                true => Err("it does not exit".to_owned()),
+                false => Ok(()),
+            }
+        })?;
+        Ok(true)
+    }
+
+    /// `agent operator raft set-aside`, which cannot run here because it uses the real disk.
+    fn set_aside(&mut self, host: u8) -> Outcome {
+        if self.cluster.has_process(host) {
+            self.run_leave(host)?;
+        }
+        if !self.cluster.has_raft_folder(host) {
+            return Err("it has no Raft data".to_owned());
+        }
+        self.cluster.move_raft_folder_aside(host);
+        self.service(host).bootstrap_expect = None;
+        Ok(true)
+    }
+
+    /// `agent operator raft recover`, likewise.
+    pub(super) fn recover(&mut self, host: u8) -> Result<(), String> {
+        let status = self.call(status(self.api(host)));
+        let survivor = status.map_err(|error| error.to_string())?.survivor;
+        let survivor = survivor.filter(|survivor| survivor.name == name(host));
+        let survivor = survivor.ok_or("it is not the survivor")?;
+        let committed = self.cluster.raft(host).map_or(0, |raft| raft.committed);
+        self.accept_fork(committed, &format!("n{host} is recovered"));
+        self.cluster.order_recovery(host, &survivor);
+        Ok(())
+    }
+
+    /// Starts the agents that the person has stopped. Returns whether there were any.
+    fn start_disabled(&mut self) -> bool {
+        let services = self.services.values_mut();
+        let disabled = services.filter_map(|of| std::mem::take(&mut of.is_disabled).then_some(()));
+        let has_any = disabled.count() > 0;
+        if has_any {
+            self.run(super::CHECK_INTERVAL);
+        }
+        has_any
+    }
+}

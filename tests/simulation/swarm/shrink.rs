@@ -1,0 +1,103 @@
+//! Cuts a failed plan down to one from which nothing can be taken away.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use super::plan::Plan;
+use super::topology::Formation;
+use super::{PLAN, plan_of};
+
+/// Precedes the name of the broken rule in the message of a failure.
+pub(super) const MARK: &str = "broken: ";
+
+/// Durations below this are not halved.
+const DURATION_MIN: Duration = Duration::from_secs(8);
+
+/// The failures for which a plan was cut down in this process. One bug may fail hundreds of seeds, and each costs dozens
+/// of runs.
+static SHRUNK: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// How a run has failed.
+struct Failure {
+    /// The broken rule, or the place of another panic.
+    kind: String,
+    output: String,
+}
+
+/// Prints the shortest plan that fails as the one of `seed` does, and how to run it.
+pub(crate) fn shrink(seed: u64) {
+    let mut plan = plan_of(seed);
+    let Some(mut failure) = run(seed, &plan) else {
+        return println!("swarm: seed {seed} passes");
+    };
+    let kind = failure.kind.clone();
+    if !SHRUNK.lock().expect("no user panics").insert(kind.clone()) {
+        return println!("swarm: seed {seed}: add --shrink to cut its plan down");
+    }
+    let (mut next, mut has_shrunk) = (0, false);
+    let mut tried = BTreeSet::new();
+    loop {
+        let Some(candidate) = simpler(&plan).into_iter().nth(next) else {
+            if !std::mem::take(&mut has_shrunk) {
+                break;
+            }
+            next = 0;
+            continue;
+        };
+        let is_new = tried.insert(candidate.to_string());
+        match is_new.then(|| run(seed, &candidate)).flatten() {
+            Some(same) if same.kind == kind => {
+                (plan, failure, has_shrunk) = (candidate, same, true)
+            }
+            _ => next += 1,
+        }
+    }
+    println!(
+        "{}swarm: seed {seed}, cut down:\n    {PLAN}='{plan}' SEED={seed} cargo test --workspace --test simulation -- swarm",
+        failure.output
+    );
+}
+
+/// The plans that are one step simpler, the largest steps first. Pure.
+fn simpler(plan: &Plan) -> Vec<Plan> {
+    let mut plans = Vec::new();
+    let mut add = |change: &dyn Fn(&mut Plan)| {
+        let mut changed = plan.clone();
+        change(&mut changed);
+        plans.extend((changed != *plan).then_some(changed));
+    };
+    add(&|plan| plan.topology.remote = 0);
+    add(&|plan| plan.topology.clients = 0);
+    for index in (0..plan.events.len()).rev() {
+        add(&|plan| drop(plan.events.remove(index)));
+    }
+    add(&|plan| plan.topology.acls = false);
+    add(&|plan| plan.topology.short_log = false);
+    add(&|plan| plan.topology.formation = Formation::Expect);
+    for (index, event) in plan.events.iter().enumerate() {
+        if event.lasts >= DURATION_MIN {
+            add(&|plan| plan.events[index].lasts /= 2);
+        }
+    }
+    plans
+}
+
+fn run(seed: u64, plan: &Plan) -> Option<Failure> {
+    let output = Command::new(std::env::current_exe().expect("this program has a path"))
+        .arg("swarm")
+        .env("SEED", seed.to_string())
+        .env(PLAN, plan.to_string())
+        .env("RUST_BACKTRACE", "0")
+        .output()
+        .expect("this program can be started");
+    if output.status.success() {
+        return None;
+    }
+    let output = String::from_utf8_lossy(&output.stderr).into_owned();
+    let after = |mark: &str| output.split_once(mark)?.1.split_whitespace().next();
+    let kind = after(MARK).or_else(|| after("panicked at "));
+    let kind = kind.unwrap_or_default().to_owned();
+    Some(Failure { kind, output })
+}

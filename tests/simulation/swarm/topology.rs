@@ -1,0 +1,180 @@
+//! The agents of a run, and their configuration.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::plan::word;
+
+/// Hosts 1 to 5 are for the servers of the primary datacenter.
+const FIRST_CLIENT: u8 = 6;
+
+/// The spare host on which a copy of a disk runs.
+pub(super) const COPY: u8 = 8;
+
+/// The only server of the cluster of a restore drill.
+pub(super) const DRILL: u8 = 9;
+
+/// The first server of the second datacenter.
+const FIRST_REMOTE: u8 = 10;
+
+/// Number of hosts.
+pub(super) const HOSTS: u8 = 12;
+
+/// The initial management token, which agents and people use.
+pub(super) const ROOT_TOKEN: &str = "11111111-1111-4111-8111-111111111111";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Topology {
+    pub(super) servers: u8,
+    pub(super) clients: u8,
+    /// Number of servers of a second datacenter.
+    pub(super) remote: u8,
+    pub(super) formation: Formation,
+    pub(super) acls: bool,
+    /// Whether so little of the log is kept that a server which is behind gets a snapshot.
+    pub(super) short_log: bool,
+}
+
+/// How the servers of the primary datacenter form their cluster, and find each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Formation {
+    /// `bootstrap_expect`; all name each other.
+    Expect,
+    /// The first server bootstraps alone, and restarts without the flag when the others have joined.
+    Manual,
+    /// `bootstrap_expect`; the others name the first server, which names nobody, as in many Compose files.
+    Star,
+}
+
+/// Whether a host belongs to the second datacenter.
+pub(super) fn is_remote(host: u8) -> bool {
+    host >= FIRST_REMOTE
+}
+
+/// Node name and DNS name of a host.
+pub(super) fn name(host: u8) -> String {
+    format!("n{host}")
+}
+
+impl Topology {
+    /// The servers of the primary datacenter.
+    pub(super) fn servers(self) -> Vec<u8> {
+        (1..=self.servers).collect()
+    }
+
+    pub(super) fn clients(self) -> Vec<u8> {
+        (FIRST_CLIENT..FIRST_CLIENT + self.clients).collect()
+    }
+
+    pub(super) fn remote(self) -> Vec<u8> {
+        (FIRST_REMOTE..FIRST_REMOTE + self.remote).collect()
+    }
+
+    /// The agents of the primary datacenter.
+    pub(super) fn primary(self) -> Vec<u8> {
+        [self.servers(), self.clients()].concat()
+    }
+
+    /// All agents that are meant to run.
+    pub(super) fn agents(self) -> Vec<u8> {
+        [self.primary(), self.remote()].concat()
+    }
+
+    /// The configuration of a host, as members of a JSON object. Join lists have DNS names, which follow a move.
+    pub(super) fn settings(self, host: u8, bootstrap_expect: Option<u8>) -> String {
+        let is_client = self.clients().contains(&host);
+        let mut join = match self.formation {
+            _ if host == DRILL => Vec::new(),
+            _ if is_remote(host) => self.remote(),
+            Formation::Star if host == 1 => Vec::new(),
+            Formation::Star if !is_client => vec![1],
+            _ => self.servers(),
+        };
+        if is_client {
+            join.insert(0, DRILL);
+        }
+        let names = |hosts: Vec<u8>| hosts.into_iter().map(name).collect::<Vec<_>>();
+        let mut settings = json!({
+            "server": !is_client,
+            "datacenter": if is_remote(host) { "dc2" } else { "dc1" },
+            "primary_datacenter": "dc1",
+            "retry_join": names(join),
+            "retry_interval": "1s",
+            // A secondary datacenter would generate a key with random numbers of the operating system.
+            "connect": {"enabled": false},
+        });
+        if let Some(number) = bootstrap_expect {
+            settings["bootstrap_expect"] = number.into();
+        }
+        if self.remote > 0 && !is_client && host != DRILL {
+            settings["ports"] = json!({"serf_wan": 8302});
+        }
+        if is_remote(host) {
+            settings["retry_join_wan"] = names(self.servers()).into();
+            settings["retry_interval_wan"] = "1s".into();
+        }
+        if self.acls {
+            let mut tokens = json!({"agent": ROOT_TOKEN});
+            if is_remote(host) {
+                tokens["replication"] = ROOT_TOKEN.into();
+            } else if !is_client {
+                tokens["initial_management"] = ROOT_TOKEN.into();
+            }
+            settings["acl"] = json!({
+                "enabled": true,
+                "default_policy": "deny",
+                "enable_token_replication": is_remote(host),
+                "tokens": tokens,
+            });
+        }
+        if self.short_log {
+            settings["raft_snapshot_threshold"] = 40.into();
+            settings["raft_trailing_logs"] = 10.into();
+        }
+        let object = settings.to_string();
+        object[1..object.len() - 1].to_owned()
+    }
+}
+
+impl fmt::Display for Topology {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (servers, clients, remote) = (self.servers, self.clients, self.remote);
+        let formation = word(self.formation);
+        let acls = if self.acls { " acls" } else { "" };
+        let log = if self.short_log { " short-log" } else { "" };
+        write!(
+            f,
+            "servers={servers} clients={clients} remote={remote} {formation}{acls}{log}"
+        )
+    }
+}
+
+impl FromStr for Topology {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> anyhow::Result<Self> {
+        let mut topology = Self {
+            servers: 3,
+            clients: 0,
+            remote: 0,
+            formation: Formation::Expect,
+            acls: false,
+            short_log: false,
+        };
+        for word in text.split_whitespace() {
+            match word.split_once('=') {
+                Some(("servers", number)) => topology.servers = number.parse()?,
+                Some(("clients", number)) => topology.clients = number.parse()?,
+                Some(("remote", number)) => topology.remote = number.parse()?,
+                None if word == "acls" => topology.acls = true,
+                None if word == "short-log" => topology.short_log = true,
+                _ => topology.formation = serde_json::from_value(word.into())?,
+            }
+        }
+        Ok(topology)
+    }
+}
