@@ -98,6 +98,13 @@ impl Cluster {
             .expect("a simulated disk that is not faulty");
     }
 
+    /// Removes the file in which a stopped agent remembers its cluster and the members.
+    pub(crate) fn remove_gossip_snapshot(&self, number: u8) {
+        let disk = self.hosts[&number].disk();
+        // An agent that has never joined has none.
+        let _ = disk.remove_file(&data_dir().join("serf/local.snapshot"));
+    }
+
     /// Moves the `raft/` directory of a stopped host aside.
     pub(crate) fn move_raft_folder_aside(&self, number: u8) {
         let host = &self.hosts[&number];

@@ -155,13 +155,12 @@ impl Draw {
         match self.between(0, 4) {
             0 => self.add(at + 100, Action::Move, others, 0),
             1 | 2 => {
-                // It ends around their first election.
+                // It ends around their first election, for which they may wait 6 s.
                 let fault = self.pick(&[Action::Freeze, Action::Freeze, Action::Isolate]);
-                let before = self.pick(&[0, 2000]);
-                let lasts = before + down + self.between(300, 1800);
-                self.add(back - before, fault, others, lasts);
+                let lasts = self.pick(&[0, 6000]) + down + self.between(300, 1800);
+                self.add(back, fault, others, lasts);
                 if self.one_in(2) {
-                    self.add(back, Action::SlowDisk, hosts, 4000);
+                    self.add(back, Action::SlowDisk, hosts, 9000);
                 }
             }
             3 => self.add(back, self.pick(FAULTS), others, self.duration()),

@@ -16,11 +16,9 @@ use super::Swarm;
 use super::plan::Action;
 use super::topology::{COPY, DRILL};
 
-/// For how long after its start a rolled-back server must reach an intact one.
+/// For how long after its start a rolled-back server must reach an intact one. A freeze that ends within that time does
+/// not count.
 const START_TIME: Duration = Duration::from_secs(5);
-
-/// Longest freeze of a server that still counts as reachable.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Time in which a client learns that a server is back.
 const RETURN_TIME: Duration = Duration::from_secs(45);
@@ -127,12 +125,12 @@ impl Swarm {
     /// Accepts the losses that the present faults allow. Runs before every step.
     pub(super) fn watch_exposure(&mut self) {
         for (host, mut rolled_back) in std::mem::take(&mut self.losses.rolled_back) {
-            if self.cluster.has_process(host) && !self.reaches_intact_server(host) {
+            let since = rolled_back.since.unwrap_or(self.now());
+            if self.cluster.has_process(host) && !self.reaches_intact_server(host, since) {
                 let why = format!("n{host} was rolled back, and reaches no intact server");
                 self.accept_fork(rolled_back.committed, &why);
                 continue;
             }
-            let since = rolled_back.since.unwrap_or(self.now());
             rolled_back.since = self.is_working(host).then_some(since);
             if self.now() - since < START_TIME {
                 self.losses.rolled_back.insert(host, rolled_back);
@@ -140,7 +138,7 @@ impl Swarm {
         }
         if let Some((original, committed)) = self.losses.original
             && self.cluster.has_process(COPY)
-            && !self.is_reachable(original, COPY)
+            && !self.is_reachable(original, COPY, self.now())
         {
             self.losses.original = None;
             self.accept_fork(committed, "a copy does not reach its original");
@@ -148,22 +146,23 @@ impl Swarm {
         self.watch_strays();
     }
 
-    fn reaches_intact_server(&self, host: u8) -> bool {
-        let is_intact =
-            |other: u8| self.is_reachable(other, host) && self.cluster.has_all_committed(other);
+    fn reaches_intact_server(&self, host: u8, started: Duration) -> bool {
+        let is_intact = |other: u8| {
+            self.is_reachable(other, host, started) && self.cluster.has_all_committed(other)
+        };
         // After a fork, what is committed is no longer tracked.
         !self.losses.is_forked && self.topology.servers().into_iter().any(is_intact)
     }
 
-    /// Whether the agent of `host` would answer `from` in time.
-    fn is_reachable(&self, host: u8, from: u8) -> bool {
+    /// Whether the agent of `host` would answer `from` in time, which has started at `started`.
+    fn is_reachable(&self, host: u8, from: u8, started: Duration) -> bool {
         let mut freezes = self.faults.of(host, Action::Freeze);
         self.cluster.has_process(host)
             && self.services[&host].kill_at.is_none()
             // A start waits for the disk.
             && (self.cluster.is_up(host) || !self.faults.has(host, Action::StallDisk))
             && self.faults.are_linked(host, from)
-            && freezes.all(|freeze| freeze.until - freeze.since <= PAUSE_MAX)
+            && freezes.all(|freeze| freeze.until <= started + START_TIME)
     }
 
     fn watch_strays(&mut self) {

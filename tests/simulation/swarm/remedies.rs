@@ -23,7 +23,7 @@ impl Swarm {
     pub(super) fn follow(&mut self, asked: u8, problem: &Problem, round: usize) -> bool {
         let mut has_changed = false;
         for step in &problem.steps {
-            // The rest is an alternative for machines that are gone.
+            // The rest is an alternative for what is gone for good.
             if step.text.starts_with("Only if") && !self.has_lost_quorum() && round < GIVE_UP_ROUND
             {
                 break;
@@ -55,6 +55,7 @@ impl Swarm {
             "operator raft set-aside" => return self.set_aside(host),
             "operator raft recover" => return self.recover(host).map(|()| true),
             "force-leave" if self.host_named(&argument).is_some() => return Ok(false),
+            "force-leave" if step.command.contains("-wan") => return Ok(false),
             "force-leave" => self.call(async move { api.force_leave(&argument, false).await }),
             "join" if step.command.contains("-wan") => {
                 self.call(async move { api.join_wan(&argument).await })
@@ -79,16 +80,34 @@ impl Swarm {
 
     fn follow_words(&mut self, asked: u8, text: &str) -> Outcome {
         let has = |phrase: &str| text.contains(phrase);
+        let mut words = text.split([' ', '.', ',']);
+        let named = words
+            .find_map(|word| self.host_named(word))
+            .unwrap_or(asked);
         if has("Decide which history to keep") {
             self.give_up_other_history(asked)
-        } else if has("Run `agent leave` on its clients") {
+        } else if has("Stop its agents") {
             self.give_up_other_cluster(asked)
+        } else if has("remove `serf/local.snapshot`") || has("set-aside -data-dir") {
+            self.discard_membership(named)
+        } else if has("Restore a snapshot") && self.snapshot.is_some() && self.losses.is_empty {
+            self.restore();
+            Ok(true)
+        } else if has("run `agent join -wan` with it") {
+            let (api, other) = (
+                self.api(asked),
+                if is_remote(asked) {
+                    1
+                } else {
+                    self.topology.remote()[0]
+                },
+            );
+            let joined = self.call(async move { api.join_wan(&name(other)).await });
+            joined.map(|()| true).map_err(|error| error.to_string())
         } else if has("run `agent join` with the address") {
             self.join_datacenter(asked)
         } else if has("restart the agent on") {
-            let mut words = text.split([' ', '.', ',']);
-            let host = words.find_map(|word| self.host_named(word));
-            self.terminate(host.unwrap_or(asked));
+            self.terminate(named);
             Ok(true)
         } else if has("Start ") {
             Ok(self.start_disabled())
@@ -147,12 +166,20 @@ impl Swarm {
                 && cluster != cluster_of(self, best)
         });
         for host in &others {
-            match self.topology.clients().contains(host) {
-                true => self.run_leave(*host)?,
-                false => self.set_aside(*host)?,
-            };
+            self.discard_membership(*host)?;
         }
         Ok(!others.is_empty())
+    }
+
+    /// Stops an agent, and takes from its disk what binds it to a cluster.
+    fn discard_membership(&mut self, host: u8) -> Outcome {
+        self.service(host).is_disabled = true;
+        self.kill(host);
+        if !self.topology.clients().contains(&host) {
+            return self.set_aside(host);
+        }
+        self.cluster.remove_gossip_snapshot(host);
+        Ok(true)
     }
 
     fn join_datacenter(&mut self, host: u8) -> Outcome {
