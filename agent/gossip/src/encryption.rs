@@ -164,8 +164,9 @@ impl Sealer {
         pool: &str,
         settings: &Encryption,
     ) -> Result<Option<Self>, String> {
-        let keys = match (&settings.file, &settings.key) {
-            (Some(file), _) if env.disk.exists(file) => {
+        let stored = settings.file.as_ref().filter(|file| env.disk.exists(file));
+        let keys = match (stored, &settings.key) {
+            (Some(file), _) => {
                 let read = env.disk.read(file).map_err(|error| error.to_string());
                 let keys = read.and_then(|bytes| Keyring::decode(&bytes));
                 keys.map_err(|error| {
@@ -175,8 +176,8 @@ impl Sealer {
                     )
                 })?
             }
-            (_, Some(key)) => Keyring::new(key.clone()),
-            (_, None) => return Ok(None),
+            (None, Some(key)) => Keyring::new(key.clone()),
+            (None, None) => return Ok(None),
         };
         let own_id = random_bytes(&*env.random);
         let sealing_key = derive(&keys.keys()[0], &own_id, &purpose(pool));
@@ -197,10 +198,13 @@ impl Sealer {
                 sealing_key,
             }),
         };
-        sealer.save_keys(&keys).map_err(|error| {
-            let file = settings.file.as_deref().unwrap_or("".as_ref()).display();
-            format!("the keyring {file} cannot be written: {error}")
-        })?;
+        // Not written again, so that a restart needs no room on the disk.
+        if stored.is_none() {
+            sealer.save_keys(&keys).map_err(|error| {
+                let file = settings.file.as_deref().unwrap_or("".as_ref()).display();
+                format!("the keyring {file} cannot be written: {error}")
+            })?;
+        }
         Ok(Some(sealer))
     }
 
