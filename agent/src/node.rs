@@ -61,6 +61,7 @@ pub use route::CacheControl;
 pub use snapshot::Snapshot;
 pub use start::{StartError, start};
 pub use tokens::TokenUse;
+pub use wan::UnreachableDatacenter;
 
 use crate::config::Config;
 use crate::events::Events;

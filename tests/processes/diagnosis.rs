@@ -3,6 +3,7 @@
 mod alarms;
 mod certificates;
 mod command_line;
+mod datacenters;
 mod outage;
 mod secured;
 mod servers;

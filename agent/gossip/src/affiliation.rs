@@ -25,6 +25,11 @@ pub fn cluster_of(tags: &Tags) -> Option<Uuid> {
     tags.get(CLUSTER).or(tags.get(MEMBER_OF))?.parse().ok()
 }
 
+/// The cluster whose snapshot the cluster of a server with these tags has restored.
+pub fn restored_from(tags: &Tags) -> Option<Uuid> {
+    tags.get(RESTORED_FROM)?.parse().ok()
+}
+
 /// Whether these are the tags of a server.
 pub fn is_server(tags: &Tags) -> bool {
     tags.get("role") == Some("consul")
@@ -51,13 +56,20 @@ pub struct Summary {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outsider {
     /// A client none of whose servers is alive.
-    Orphan(String),
+    Orphan {
+        /// The client.
+        node: String,
+        /// Whether it has ACLs. Without a server it can resolve no token, so it refuses `agent leave`.
+        has_acls: bool,
+    },
     /// The smaller cluster.
     Stray {
         /// A member of it.
         node: String,
         /// Whether that is its only server.
         is_only_server: bool,
+        /// Whether it has ACLs. The tokens of the other cluster are unknown there, and it may have none at all.
+        has_acls: bool,
     },
 }
 
@@ -117,6 +129,15 @@ impl<'a> Pool<'a> {
             Some(own) => served.find(|cluster| *cluster == own),
             None => served.next(),
         }
+    }
+
+    /// The cluster of this pool, if it has restored a snapshot of one of `clusters`.
+    pub(crate) fn successor_of(&self, clusters: &[Uuid]) -> Option<Uuid> {
+        let own = self.cluster()?;
+        let servers = self.servers.iter().map(|(_, tags)| *tags);
+        let servers = servers.filter(|tags| cluster_of(tags) == Some(own));
+        let mut sources = servers.filter_map(restored_from);
+        sources.any(|one| clusters.contains(&one)).then_some(own)
     }
 
     /// The clusters of each datacenter, each with one member. The speaker's own cluster is the only one in its datacenter.
@@ -205,24 +226,34 @@ impl Clash<'_> {
     pub(crate) fn outsider(&self) -> Option<Outsider> {
         let pairs = [(&self.theirs, &self.ours), (&self.ours, &self.theirs)];
         let name = |side: &Side<'_>| side.member.0.name.to_string();
+        let has_acls = |side: &Side<'_>| side.member.1.get("acls") == Some("1");
         let is_orphan = |side: &Side<'_>| side.servers == 0 && !is_server(side.member.1);
         if let Some((orphan, _)) = pairs.iter().find(|(side, _)| is_orphan(side)) {
-            return Some(Outsider::Orphan(name(orphan)));
+            return Some(Outsider::Orphan {
+                node: name(orphan),
+                has_acls: has_acls(orphan),
+            });
         }
         let (stray, _) = pairs.iter().find(|(a, b)| a.is_smaller_than(b))?;
         let is_server = is_server(stray.member.1);
         Some(Outsider::Stray {
             node: name(stray),
             is_only_server: is_server && stray.size() == 1,
+            has_acls: has_acls(stray),
         })
     }
 
     /// What to do.
     pub(crate) fn remedy(&self) -> String {
         let choice = match self.outsider() {
-            Some(Outsider::Orphan(node)) => {
+            Some(Outsider::Orphan { node, has_acls }) => {
+                let how = if has_acls {
+                    format!("stop '{node}', remove `serf/local.snapshot` from its data directory,")
+                } else {
+                    format!("run `agent leave` on '{node}'")
+                };
                 return format!(
-                    "Start the servers of '{node}' again; or, to move it to the other cluster, run `agent leave` on '{node}' and start it again."
+                    "Start the servers of '{node}' again; or, to move it to the other cluster, {how} and start it again."
                 );
             }
             Some(Outsider::Stray { node, .. }) => {

@@ -19,6 +19,7 @@ use super::codec::{DATAGRAM_MAX, Entry, Exchange, FrameKind, decode_datagram, se
 use super::events::MemberView;
 use super::foca_codec::Codec;
 use super::identity::Identity;
+use super::known_servers::{KnownServer, KnownServers};
 use super::metadata::{MemberMetadata, SharedMetadata};
 use super::snapshot::{KnownMember, Snapshot, Writer};
 use super::swim::{Due, Health, Outbox, SuspectCheck, Swim, Timers, config};
@@ -34,7 +35,10 @@ mod leave;
 mod local;
 mod moves;
 mod publish;
+mod reconnect;
 mod suspicion;
+
+pub(crate) use exchange::Refusal;
 
 /// Most datagrams handled in a row before due timers. Datagrams go first, so that a response waiting in the socket
 /// counts before the timer that waits for it.
@@ -60,7 +64,12 @@ pub(crate) enum Command {
     /// Merges the response to a join. Returns the reason if it is refused.
     Joined {
         answer: Exchange,
-        reply: oneshot::Sender<Result<(), String>>,
+        reply: oneshot::Sender<Result<(), Refusal>>,
+    },
+    /// Moves this client to another cluster, unless one of its servers is alive.
+    MoveTo {
+        cluster: Uuid,
+        reply: oneshot::Sender<()>,
     },
     /// Answers the request of another member, or returns the reason for refusing it.
     Answer {
@@ -94,6 +103,10 @@ pub(crate) enum Command {
     KnownMembers {
         reply: oneshot::Sender<Vec<(Uuid, KnownMember)>>,
     },
+    /// Returns the remembered servers.
+    KnownServers {
+        reply: oneshot::Sender<Vec<KnownServer>>,
+    },
     /// An exchange that the driver started has ended.
     Exchanged {
         purpose: ExchangePurpose,
@@ -124,6 +137,8 @@ pub(crate) enum ExchangePurpose {
     Fetch { id: Uuid, attempt: u32 },
     /// Checking whether a suspected member is alive.
     SuspectCheck(SuspectCheck),
+    /// Looking for a member that has failed or is missing.
+    Reconnect(reconnect::Target),
     /// Finding out about the cluster of a foreign member.
     Confront,
 }
@@ -183,6 +198,9 @@ pub(crate) struct Driver {
     /// Number of living members that foca's parameters are set for.
     sized_for: usize,
     known_members: BTreeMap<Uuid, KnownMember>,
+    known_servers: KnownServers,
+    /// The clusters that this client has left to follow a restore, the oldest first.
+    former_clusters: Vec<Uuid>,
     writer: Writer,
     snapshot_due: bool,
     /// Whether the last snapshot could not be written.
@@ -266,10 +284,12 @@ impl Driver {
             rejoins: Vec::new(),
             sized_for: 1,
             known_members: snapshot.members,
+            known_servers: snapshot.servers,
+            former_clusters: snapshot.former_clusters,
             writer,
             snapshot_due: false,
             snapshot_failed: false,
-            // The start has written the first one.
+            // The start has written the first one, or tried to. Publishing this node schedules the next.
             snapshots: 1,
         };
         let now = driver.now();
@@ -359,6 +379,10 @@ impl Driver {
                 let joined = self.joined(answer);
                 self.reply_when_visible(reply, joined);
             }
+            Command::MoveTo { cluster, reply } => {
+                self.move_to(cluster);
+                self.reply_when_visible(reply, ());
+            }
             Command::Answer {
                 kind,
                 request,
@@ -384,6 +408,10 @@ impl Driver {
             Command::KnownMembers { reply } => {
                 let members = self.known_members.clone().into_iter().collect();
                 let _ = reply.send(members);
+            }
+            Command::KnownServers { reply } => {
+                let servers = self.known_servers.iter().map(|(_, server)| server.clone());
+                let _ = reply.send(servers.collect());
             }
             Command::Exchanged { purpose, result } => self.exchanged(purpose, result),
             Command::Probed { moves, waiting } => self.probed(moves, waiting.map(|boxed| *boxed)),

@@ -17,7 +17,7 @@ use super::encryption::Sealer;
 use super::identity::Identity;
 use super::record::Record;
 use super::snapshot::{self, Snapshot};
-use super::{JoinError, Settings, StartError, sync};
+use super::{JoinError, Settings, StartError, Status, sync};
 use agent_env::{Env, Shortage};
 
 /// Start of the refusal of a node that is not the expected one.
@@ -50,6 +50,16 @@ pub(crate) enum Presence {
     Gone,
 }
 
+/// Who is at an address.
+pub(crate) enum Occupant {
+    /// A node of a pool with this name, as it describes itself.
+    Node(super::Member),
+    /// Something accepts connections and answers none, or this machine could not ask.
+    Unresponsive,
+    /// Nothing that could be a member.
+    Nothing,
+}
+
 /// Sends single requests, apart from the driver.
 pub(crate) struct Prober<'a> {
     pub(crate) env: &'a Env,
@@ -68,17 +78,36 @@ impl Prober<'_> {
     async fn presence(&self, address: SocketAddr, request: &Exchange) -> Presence {
         match self.ask(address, FrameKind::Fetch, request).await {
             None => Presence::Frozen,
-            Some(Err(JoinError::Refused { reason, .. }))
-                if !reason.starts_with(OTHER_NODE) && reason != HAS_LEFT =>
-            {
-                Presence::Alive
-            }
+            Some(Err(JoinError::Refused { reason, .. })) if !says_gone(&reason) => Presence::Alive,
             // This machine may have run out of descriptors or ports, which says nothing about the other.
             Some(Err(JoinError::Connect { source, .. })) if is_local_failure(&source) => {
                 sleep(self.connect_time).await;
                 Presence::Frozen
             }
             Some(_) => Presence::Gone,
+        }
+    }
+
+    /// Asks who is at `address`, on behalf of the node `own`. Every release answers, and merges nothing.
+    pub(crate) async fn occupant(&self, own: &Identity, address: SocketAddr) -> Occupant {
+        let request = Exchange::new(self.env.random.next_u64(), nobody(own), None, self.pool);
+        match self.ask(address, FrameKind::Fetch, &request).await {
+            None => Occupant::Unresponsive,
+            Some(Err(JoinError::Connect { source, .. })) if is_local_failure(&source) => {
+                Occupant::Unresponsive
+            }
+            Some(Err(_)) => Occupant::Nothing,
+            Some(Ok(answer)) => {
+                let who = &answer.hello.identity;
+                Occupant::Node(super::Member {
+                    name: who.name.to_string(),
+                    id: who.id,
+                    addr: who.addr,
+                    generation: who.generation,
+                    status: Status::Alive,
+                    tags: answer.sender_entry().map(Entry::tags).unwrap_or_default(),
+                })
+            }
         }
     }
 
@@ -108,11 +137,7 @@ impl Prober<'_> {
         own: &Identity,
         snapshot: &Snapshot,
     ) -> Option<SocketAddr> {
-        // Without entries, a request changes nothing.
-        let nobody = &Identity {
-            id: Uuid::nil(),
-            ..own.clone()
-        };
+        let nobody = &nobody(own);
         let witnesses = snapshot.members.iter().take(WITNESSES_MAX);
         let states = witnesses.map(|(id, member)| async move {
             let request = self.request(nobody, *id);
@@ -180,6 +205,19 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
             }
             Presence::Frozen | Presence::Gone => return Ok(()),
         }
+    }
+}
+
+/// Whether a refusal says that the expected node is not at that address any more.
+pub(crate) fn says_gone(reason: &str) -> bool {
+    reason.starts_with(OTHER_NODE) || reason == HAS_LEFT
+}
+
+/// The sender of a request that only asks. Without entries, such a request changes nothing.
+fn nobody(own: &Identity) -> Identity {
+    Identity {
+        id: Uuid::nil(),
+        ..own.clone()
     }
 }
 

@@ -8,8 +8,8 @@
 //! - One task owns all state; [`Gossip`] is the handle.
 //!
 //! Design decisions and their costs:
-//! - A generation is durable before it is used, so a start needs a writable disk. In return, a node is never refused
-//!   because of an earlier generation.
+//! - A generation is stored before it is used, so that a restart is recognized at once. On a full disk it is stored later:
+//!   a node that then uses one twice learns that from the others, and takes the next.
 //! - A death that another member reports is checked before it is believed. In large pools, a death without a refused
 //!   connection is therefore known everywhere some probe intervals later. In return, a member that returns from a
 //!   partition cannot make all others appear failed.
@@ -48,10 +48,12 @@ mod foca_codec;
 mod holder;
 mod identity;
 mod keyring;
+mod known_servers;
 mod metadata;
 mod probes;
 mod record;
 mod replay_window;
+mod search;
 mod settings;
 mod shared;
 mod snapshot;
@@ -62,7 +64,7 @@ mod tags;
 mod user;
 
 use codec::FrameKind;
-use driver::Command;
+use driver::{Command, Refusal};
 use shared::Shared;
 use snapshot::KnownMember;
 
@@ -70,6 +72,7 @@ pub use conflicts::Conflict;
 pub use encryption::Encryption;
 pub use holder::check_not_running;
 pub use keyring::{KeyText, KeyringOp};
+pub use known_servers::KnownServer;
 pub use settings::Settings;
 pub use start::start;
 pub use swim::interval_factor;
@@ -157,7 +160,7 @@ pub enum StartError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// The snapshot file cannot be read or written. Without it, an old generation might be reused.
+    /// The snapshot file cannot be read, or cannot be written for another reason than a full disk.
     #[error("gossip snapshot {}: {source}", path.display())]
     Snapshot {
         /// The file.
@@ -216,7 +219,17 @@ pub enum JoinError {
     /// This agent is not a member of that pool.
     #[error("{0}")]
     NoPool(&'static str),
-    /// One of the two sides refused: another datacenter or cluster, or a name or node id in use.
+    /// The two pools have different clusters for one datacenter.
+    #[error("{address} refused the join: {reason}")]
+    OtherCluster {
+        /// The resolved address.
+        address: SocketAddr,
+        /// What the two clusters are, and what to do.
+        reason: String,
+        /// The other cluster, if it has restored a snapshot of one that this node belongs or has belonged to.
+        successor: Option<Uuid>,
+    },
+    /// One of the two sides refused: another datacenter, or a name or node id in use.
     #[error("{address} refused the join: {reason}")]
     Refused {
         /// The resolved address.
@@ -323,50 +336,57 @@ impl Gossip {
     }
 
     /// Joins the pool of the node at `address`: a host name or an IP address, with or without a port. Returns how many
-    /// of its addresses responded. Joining oneself succeeds.
+    /// of its addresses responded. Joining oneself succeeds. A client may [follow a restore](Gossip::follow_restore).
     ///
     /// # Errors
     /// The last error, if no address responded. Members may have been learnt all the same.
     pub async fn join(&self, address: &str, default_port: u16) -> Result<usize, JoinError> {
-        let nodes = self.join_nodes(address, default_port).await?;
-        Ok(nodes.len())
+        let (mut contacted, mut failure) = (0, None);
+        for joined in self.join_each(address, default_port).await {
+            match self.follow_restore(joined).await {
+                Ok(_) => contacted += 1,
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure
+            .filter(|_| contacted == 0)
+            .map_or(Ok(contacted), Err)
     }
 
-    /// As [`Gossip::join`], but returns the id of the node at each address that responded.
-    ///
-    /// # Errors
-    /// As [`Gossip::join`].
-    pub async fn join_nodes(
+    /// Joins every address that `address` resolves to, and returns the id of the node there or the error. There is at
+    /// least one result. A client stays in its cluster.
+    pub async fn join_each(
         &self,
         address: &str,
         default_port: u16,
-    ) -> Result<Vec<Uuid>, JoinError> {
-        let resolve = |source| JoinError::Resolve {
+    ) -> Vec<Result<Uuid, JoinError>> {
+        match self.resolve(address, default_port).await {
+            Ok(addresses) => {
+                let contacts = addresses.iter().map(|addr| self.contact(*addr, None));
+                futures::future::join_all(contacts).await
+            }
+            Err(error) => vec![Err(error)],
+        }
+    }
+
+    /// The addresses of a host, at least one.
+    async fn resolve(&self, address: &str, port: u16) -> Result<Vec<SocketAddr>, JoinError> {
+        let failed = |source| JoinError::Resolve {
             address: address.to_owned(),
             source,
         };
-        let (host, port) = sync::parse_address(address, default_port).map_err(resolve)?;
-        let mut addresses = self.env.net.resolve(&host, port).await.map_err(resolve)?;
+        let (host, port) = sync::parse_address(address, port).map_err(failed)?;
+        let mut addresses = self.env.net.resolve(&host, port).await.map_err(failed)?;
+        if addresses.is_empty() {
+            return Err(failed(io::Error::new(
+                io::ErrorKind::NotFound,
+                "no addresses",
+            )));
+        }
         addresses.sort();
         addresses.dedup();
         addresses.truncate(ADDRESSES_MAX);
-        let contacts = addresses.iter().map(|addr| self.contact(*addr, None));
-        let mut contacted = Vec::new();
-        let mut failure = None;
-        for result in futures::future::join_all(contacts).await {
-            match result {
-                Ok(id) => contacted.push(id),
-                Err(e) => failure = Some(e),
-            }
-        }
-        match failure {
-            Some(e) if contacted.is_empty() => Err(e),
-            None if contacted.is_empty() => Err(resolve(io::Error::new(
-                io::ErrorKind::NotFound,
-                "no addresses",
-            ))),
-            _ => Ok(contacted),
-        }
+        Ok(addresses)
     }
 
     /// Contacts the members that were alive when this node last ran. Returns how many responded. Contacts none after a
@@ -503,7 +523,14 @@ impl Gossip {
         self.ask(|reply| Command::Joined { answer, reply })
             .await
             .ok_or_else(stopped)?
-            .map_err(|reason| JoinError::Refused { address, reason })?;
+            .map_err(|refusal| match refusal {
+                Refusal::Foreign { reason, successor } => JoinError::OtherCluster {
+                    address,
+                    reason,
+                    successor,
+                },
+                Refusal::Other(reason) => JoinError::Refused { address, reason },
+            })?;
         Ok(id)
     }
 

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
+use super::known_servers::KnownServers;
 use agent_env::{Disk, Env, write_atomic};
 
 /// Version of the format.
@@ -36,6 +37,12 @@ pub(crate) struct Snapshot {
     /// The cluster that this node belongs to, until it leaves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<Uuid>,
+    /// The clusters that this client has left to follow a restore, the oldest first. Since release 0.4.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) former_clusters: Vec<Uuid>,
+    /// The servers, however long ago they failed. Since release 0.4.0.
+    #[serde(default, skip_serializing_if = "KnownServers::is_empty")]
+    pub(crate) servers: KnownServers,
 }
 
 /// A member to contact after a restart.
@@ -59,6 +66,8 @@ impl Snapshot {
             members: BTreeMap::new(),
             address: None,
             cluster: None,
+            former_clusters: Vec::new(),
+            servers: KnownServers::default(),
         }
     }
 

@@ -10,9 +10,10 @@ use tokio::sync::mpsc;
 use super::affiliation::{MEMBER_OF, is_server};
 use super::driver::{Driver, Parts};
 use super::encryption::{EncryptedSocket, Sealer};
+use super::known_servers::KnownServers;
 use super::snapshot::{self, Snapshot, Writer};
 use super::{Gossip, Member, Settings, Shared, StartError, Status, codec, sync};
-use agent_env::{Datagrams, Env, Listener, write_atomic};
+use agent_env::{Datagrams, Env, Listener, Shortage, write_atomic};
 
 /// Most commands that wait for the driver. It handles one within microseconds, so a longer queue would only hide an
 /// error.
@@ -163,11 +164,15 @@ fn open_snapshot(env: &Env, settings: &Settings) -> io::Result<(Snapshot, bool)>
     let may_rejoin = !snapshot.left || settings.rejoin_after_leave;
     if !may_rejoin {
         snapshot.members.clear();
+        snapshot.servers = KnownServers::default();
     }
     snapshot.forget_dead_members(settings.reconnect_timeout);
     snapshot.generation = now.max(snapshot.generation.saturating_add(1));
     snapshot.left = false;
     snapshot.address = Some(settings.advertise);
-    write_atomic(&*env.disk, path, &snapshot.encode())?;
-    Ok((snapshot, may_rejoin))
+    match write_atomic(&*env.disk, path, &snapshot.encode()) {
+        // The driver reports a full disk, and writes the snapshot when there is room.
+        Err(error) if Shortage::of(&error) != Some(Shortage::DiskSpace) => Err(error),
+        _ => Ok((snapshot, may_rejoin)),
+    }
 }

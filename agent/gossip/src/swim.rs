@@ -142,7 +142,7 @@ pub(crate) enum Due {
     PushPull,
     /// Exchange the full state once, outside the regular interval.
     Sync,
-    /// Contact a failed member.
+    /// Contact failed members and missing servers.
     Reconnect,
     /// Remove members that have been down for too long.
     Reap,

@@ -67,13 +67,18 @@ impl Node {
                 let mut tags: agent_gossip::Tags =
                     tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect();
                 tags.insert(CLUSTER, own.to_string());
-                if let Some(source) = consensus.restored_from() {
-                    tags.insert(RESTORED_FROM, source.to_string());
-                }
+                let source = consensus.restored_from();
+                let announce_restore = |tags: &mut agent_gossip::Tags| {
+                    if let Some(source) = source {
+                        tags.insert(RESTORED_FROM, source.to_string());
+                    }
+                };
+                announce_restore(&mut tags);
                 // The WAN pool first: servers that see this one in the LAN pool join it there.
                 if let Some(wan) = &self.inner.wan {
                     let mut tags = wan.gossip.local().tags.clone();
                     tags.insert(MEMBER_OF, own.to_string());
+                    announce_restore(&mut tags);
                     wan.gossip.set_tags(tags).await;
                 }
                 lan.set_tags(tags).await;

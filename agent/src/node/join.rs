@@ -50,7 +50,7 @@ pub(super) struct Answers {
 
 impl Node {
     /// The pool, and the default port of its members. `None` if this node is not in it.
-    fn pool(&self, pool: Pool) -> Option<(&Gossip, u16)> {
+    pub(super) fn pool(&self, pool: Pool) -> Option<(&Gossip, u16)> {
         let ports = &self.inner.config.ports;
         match pool {
             Pool::Lan => Some((&self.inner.gossip, ports.serf_lan)),
@@ -67,20 +67,33 @@ impl Node {
             return Answers::default();
         };
         let join = |address: String| async move {
-            let joined = gossip.join_nodes(&address, port).await;
-            joined.unwrap_or_else(|error| {
-                tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}");
-                Vec::new()
-            })
+            let results = gossip.join_each(&address, port).await;
+            (address, results)
         };
         // Each by itself, so that a slow provider does not delay the other entries.
         let attempts = addresses.iter().map(|entry| async move {
             let found = discovery::addresses(&self.inner.env, entry).await?;
-            Some(join_all(found.into_iter().map(join)).await.concat())
+            Some(join_all(found.into_iter().map(join)).await)
         });
         let results = join_all(attempts).await;
-        let has_failed_search = results.contains(&None);
-        let nodes: Vec<_> = results.into_iter().flatten().flatten().collect();
+        let has_failed_search = results.iter().any(Option::is_none);
+        let mut nodes = Vec::new();
+        for (address, results) in results.into_iter().flatten().flatten() {
+            let (before, mut failure) = (nodes.len(), None);
+            for mut joined in results {
+                // Only now, and only if all addresses are known: any of them may lead to this client's own cluster.
+                if !has_failed_search {
+                    joined = gossip.follow_restore(joined).await;
+                }
+                match joined {
+                    Ok(node) => nodes.push(node),
+                    Err(error) => failure = Some(error),
+                }
+            }
+            if let Some(error) = failure.filter(|_| nodes.len() == before) {
+                tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}");
+            }
+        }
         let own = gossip.local().id;
         Answers {
             others: nodes.iter().filter(|id| **id != own).count(),
@@ -100,7 +113,8 @@ impl Node {
     }
 
     /// Contacts the known members and the `retry_join` addresses once, and continues with `retry_join` until one
-    /// answers. Sets `join_attempted` when every address has been tried, which needs the results of all providers.
+    /// answers. Sets `join_attempted` when every address has been tried. A server that could form a cluster alone also
+    /// needs the results of all providers for that.
     pub(super) async fn join_at_start(self, join_attempted: watch::Sender<bool>) {
         let config = &self.inner.config;
         let (remembered, joined) = tokio::join!(
@@ -117,9 +131,10 @@ impl Node {
         }
         // Of the addresses of `-join`, one must have answered before this server may form a cluster.
         let must_wait = config.join_before_bootstrap && !config.retry_join.is_empty();
+        let may_form_alone = config.bootstrap == Bootstrap::Alone && self.own_cluster().is_none();
         let report = |answers: Answers| {
             let has_answer = remembered > 0 || answers.others > 0 || answers.own;
-            if !answers.has_failed_search && (has_answer || !must_wait) {
+            if !may_form_alone || (!answers.has_failed_search && (has_answer || !must_wait)) {
                 join_attempted.send_replace(true);
             }
         };
@@ -131,12 +146,12 @@ impl Node {
         };
         if self.retry_join(Pool::Lan, retry, joined, &report).await {
             // Whoever answered may not know the cluster that the failed search would have found.
-            while config.bootstrap == Bootstrap::Alone && !*join_attempted.borrow() {
+            while !*join_attempted.borrow() {
                 tokio::time::sleep(config.retry_interval).await;
                 report(self.join_all(Pool::Lan, &config.retry_join).await);
             }
+            self.join_again().await;
         }
-        self.join_again_when_alone().await;
     }
 
     /// Contacts the known servers of the WAN pool, then continues with `retry_join_wan` until one answers.
@@ -152,7 +167,9 @@ impl Node {
             interval: config.retry_interval,
             max_attempts: config.retry_max,
         };
-        self.retry_join(Pool::Wan, retry, joined, |_| ()).await;
+        if self.retry_join(Pool::Wan, retry, joined, |_| ()).await {
+            self.join_wan_again().await;
+        }
     }
 
     /// Repeats until another node answers; `answers` is the result of the first attempt. The list often contains this

@@ -6,7 +6,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::{Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions};
+use super::{
+    Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
+};
 use crate::leader::autopilot::ClusterHealth;
 use crate::leader::{SUPPORTS_HISTORY, all_servers_support};
 use crate::rpc::ServerStatus;
@@ -60,6 +62,8 @@ pub struct ClusterObservations {
     pub stuck: Option<String>,
     /// This agent's alarms.
     pub alarms: Vec<(Alarm, Cause)>,
+    /// The datacenters in which this server knows no living server.
+    pub unreachable: Vec<UnreachableDatacenter>,
     /// Why this server has no leader, if it knows.
     pub obstacle: Option<Obstacle>,
 }
@@ -121,6 +125,7 @@ impl Node {
             observations.disk_stall = node.env().disk.activity().stall();
             observations.stuck = node.not_live();
             observations.alarms = node.alarms_with_causes();
+            observations.unreachable = node.unreachable_datacenters();
             observations.obstacle = node.leadership_obstacle();
             let tls = node.tls();
             observations.certificates = tls.certificate_files();

@@ -20,8 +20,10 @@ use agent_env::Env;
 use agent_gossip::affiliation::{CLUSTER, MEMBER_OF};
 use agent_gossip::{self, Gossip, JoinError, Member, Status, Tags};
 
+mod outage;
 mod routing_table;
 
+pub use outage::UnreachableDatacenter;
 pub(super) use routing_table::{RoutingTable, WAN_JOIN_PORT, wan_name};
 
 /// Interval of attempts to join servers to the WAN pool when no member has changed. Consul's value.
@@ -36,6 +38,8 @@ pub(super) struct Wan {
     pub(super) gossip: Gossip,
     /// The server that answered last, by datacenter.
     last: Mutex<BTreeMap<String, SocketAddr>>,
+    /// Where the last round of `retry_join_wan` has found a new primary that it did not join.
+    new_primary: Mutex<Option<SocketAddr>>,
 }
 
 impl Wan {
@@ -52,6 +56,7 @@ impl Wan {
         Ok(Some(Self {
             gossip: agent_gossip::start(env.clone(), settings).await?,
             last: Mutex::default(),
+            new_primary: Mutex::default(),
         }))
     }
 

@@ -63,6 +63,8 @@ pub enum Kind {
     CertificateExpiry,
     /// The same for the root certificate of the service mesh.
     MeshRootExpiry,
+    /// No server of another datacenter is alive in the WAN pool.
+    DatacenterUnreachable,
     /// Members other than Raft peers have failed.
     FailedMembers,
     /// Nodes have a critical node check.

@@ -44,3 +44,26 @@ fn a_first_server_without_its_raft_folder_joins_the_existing_cluster() {
         fs::rename(data.join("raft"), data.join("raft.aside")).expect("A has stopped");
     });
 }
+
+#[test]
+fn a_first_server_without_data_and_join_addresses_is_taken_back_by_the_others() {
+    let mut cluster = Cluster::new();
+    let (a, flags) = (cluster.address("A"), ["-server", "-bootstrap-expect=3"]);
+    cluster["A"].start(&flags);
+    for name in ["B", "C"] {
+        cluster[name].start(&[&flags[..], &["-retry-join", &a, "-retry-interval=1s"]].concat());
+    }
+    cluster.wait_for_voters(&SERVERS);
+    cluster["A"].put("/v1/kv/before", "kept");
+    cluster["A"].kill();
+    // As after `reconnect_timeout`, the others have no failed member left to wait for.
+    let others = [("B", "alive"), ("C", "alive")];
+    cluster.wait_for_members("B", &[("A", "failed"), others[0], others[1]]);
+    cluster["B"].cli(&["force-leave", "-prune", "A"]).success();
+    cluster.wait_for_members("C", &others);
+    fs::remove_dir_all(&cluster["A"].data).expect("A has stopped");
+    cluster["A"].start(&flags);
+    cluster["A"].wait_for_leader();
+    cluster.wait_for_voters(&SERVERS);
+    assert_eq!(cluster["A"].value("before", "").as_deref(), Some("kept"));
+}

@@ -75,6 +75,73 @@ fn a_client_without_servers_moves_to_another_cluster() {
 }
 
 #[test]
+fn a_first_server_that_bootstraps_again_without_its_data_is_found_and_taken_back() {
+    let mut cluster = servers(&SERVERS);
+    for number in 0..30 {
+        cluster["A"].put("/v1/kv/kept", &number.to_string());
+    }
+    cluster["A"].kill();
+    std::fs::remove_dir_all(&cluster["A"].data).unwrap();
+    // A has formed its cluster before anybody contacts it.
+    let pause = |cluster: &Cluster, signal| ["B", "C"].map(|name| cluster[name].signal(signal));
+    pause(&cluster, Signal::STOP);
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    pause(&cluster, Signal::CONT);
+
+    wait_for_problem(&cluster, "A", "foreign-cluster", "A has probably formed");
+    let remedy = wait_for_problem(&cluster, "B", "foreign-cluster", "set-aside -node=A");
+    remedy.run(&cluster, 3).success();
+    cluster["A"].wait_for_exit();
+    cluster["A"].start(&["-server"]);
+    eventually("A has the data of the cluster", || {
+        match cluster["A"].http().get("/v1/kv/kept?raw&stale") {
+            Ok(reply) if reply.text() == "29" => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+}
+
+#[test]
+fn a_client_with_acls_moves_without_a_server_that_could_resolve_a_token() {
+    const TOKEN: &str = "11111111-1111-1111-1111-111111111111";
+    let acl = |name: &str| {
+        format!(
+            r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {name} = "{TOKEN}" }} }}"#
+        )
+    };
+    let mut cluster = Cluster::new();
+    let (a, token) = (cluster.address("A"), format!("-token={TOKEN}"));
+    let server = ["-server", "-bootstrap", &acl("initial_management")];
+    let client = ["-retry-join", &a, "-retry-interval=1s", &acl("agent")];
+    cluster["A"].start(&server);
+    cluster["D"].start(&client);
+    cluster["D"].wait_for_token(TOKEN);
+    let snapshot = cluster["D"].data.join("serf/local.snapshot");
+    eventually("D has stored its cluster", || {
+        let text = std::fs::read_to_string(&snapshot).unwrap();
+        text.contains("\"cluster\"").then_some(()).ok_or(text)
+    });
+    cluster["D"].kill();
+    cluster["A"].kill();
+    std::fs::remove_dir_all(&cluster["A"].data).unwrap();
+    cluster["A"].start(&server);
+    cluster["A"].wait_for_token(TOKEN);
+    cluster["D"].start(&client);
+
+    let remedy = "remove `serf/local.snapshot` from its data directory";
+    cluster["D"].wait_for_line(remedy);
+    eventually("A prints the remedy", || {
+        let status = cluster["A"].cli(&["status", &token]).stdout;
+        status.contains(remedy).then_some(()).ok_or(status)
+    });
+    cluster["D"].kill();
+    std::fs::remove_file(snapshot).unwrap();
+    cluster["D"].start(&client);
+    cluster["D"].wait_for_token(TOKEN);
+}
+
+#[test]
 fn a_server_with_another_state_gets_that_of_the_leader() {
     let mut cluster = Cluster::formed();
     cluster["A"].kill();

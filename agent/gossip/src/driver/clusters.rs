@@ -4,17 +4,20 @@ use foca::State;
 use uuid::Uuid;
 
 use super::super::affiliation::{
-    CLUSTER, Clash, MEMBER_OF, Pool, RESTORED_FROM, Summary, are_foreign, cluster_of, is_server,
+    CLUSTER, Clash, MEMBER_OF, Pool, Summary, are_foreign, cluster_of, is_server,
 };
 use super::super::codec::{Entry, Exchange, FrameKind, Item};
 use super::super::conflicts::Conflict;
 use super::super::events::is_active;
 use super::super::identity::Identity;
+use super::super::known_servers::KnownServers;
 use super::super::settings::ALL_DATACENTERS;
-use super::super::swim::Due;
 use super::super::{Event, Status, Tags};
 use super::{Driver, ExchangePurpose};
 use agent_types::alarm::{Alarm, AlarmKind};
+
+/// Most former clusters that a client remembers. Each restore that it follows adds one.
+const FORMER_CLUSTERS_MAX: usize = 16;
 
 impl Driver {
     /// Checks that the pool of the sender of `theirs` has no other cluster in the place of one of this pool.
@@ -88,25 +91,26 @@ impl Driver {
         self.start_exchange(sender, FrameKind::Push, ExchangePurpose::Routine);
     }
 
-    /// Moves a client to the cluster that has answered its join, if that has restored a snapshot of the client's own
-    /// cluster, and no server of that one is alive.
-    pub(super) fn follow_restore(&mut self, theirs: &Exchange) {
-        let (tags, pool) = (self.own_tags(), pool_of(theirs));
-        let (Some(own), Some(pool)) = (cluster_of(&tags), pool) else {
+    /// The cluster of the sender of `theirs`, if it has restored a snapshot of this node's cluster or of a former one.
+    pub(super) fn successor_in(&self, theirs: &Exchange) -> Option<Uuid> {
+        let own = cluster_of(&self.own_tags())?;
+        pool_of(theirs)?.successor_of(&[&self.former_clusters[..], &[own]].concat())
+    }
+
+    /// Moves this client to a cluster that has restored its own, unless a server has turned up since the search.
+    pub(super) fn move_to(&mut self, successor: Uuid) {
+        let own = cluster_of(&self.own_tags());
+        let Some(own) = own.filter(|own| *own != successor && !self.has_living_server()) else {
             return;
         };
-        let succeeds = |tags: &Tags| tags.get(RESTORED_FROM) == Some(&own.to_string());
-        let is_orphan = self.clash(theirs, |clash| clash.ours.servers == 0) == Some(true);
-        if is_orphan
-            && !is_server(&tags)
-            && pool.servers.iter().any(|(_, tags)| succeeds(tags))
-            && let Some(successor) = pool.cluster()
-        {
-            tracing::warn!(target: "serf", "no server of cluster {own} is left: moving to cluster {successor}, which has restored a snapshot of it");
-            self.belong_to(successor);
-            // The other side has not let this node in yet.
-            self.set_timer(std::time::Duration::ZERO, Due::Sync);
+        tracing::warn!(target: "serf", "no server of cluster {own} is left: moving to cluster {successor}, which has restored a snapshot");
+        if self.former_clusters.len() >= FORMER_CLUSTERS_MAX {
+            self.former_clusters.remove(0);
         }
+        self.former_clusters.push(own);
+        self.known_servers = KnownServers::default();
+        self.known_members.clear();
+        self.belong_to(successor);
     }
 
     /// Makes a node without a cluster a member of the one that it is about to merge with.

@@ -12,7 +12,7 @@ impl Driver {
     pub(super) fn compare(&mut self, with: Identity) {
         let request = self.digest_request(with.id);
         let purpose = ExchangePurpose::Compare { with: with.clone() };
-        self.send_request(request, &with, FrameKind::Sync, purpose);
+        self.send_request(request, with.addr, FrameKind::Sync, purpose);
     }
 
     /// A request whose response holds only the parts that differ from this node's state.
@@ -41,7 +41,7 @@ impl Driver {
         let events = theirs.is_none_or(|theirs| theirs.events != own.events);
         if states || events {
             let rest = self.known_state(Some(with.id), states, events);
-            self.send_request(rest, with, FrameKind::Push, ExchangePurpose::Routine);
+            self.send_request(rest, with.addr, FrameKind::Push, ExchangePurpose::Routine);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The driver's part of the TCP exchange: requests, responses, merging, and the periodic exchanges.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,13 +16,11 @@ use super::super::identity::Identity;
 use super::super::record::Intent;
 use super::super::settings::ALL_DATACENTERS;
 use super::super::swim::{DEAD_RETENTION_MULT, Due, interval_factor};
-use super::super::{JoinError, Status, sync};
+use super::super::{JoinError, sync};
 use super::{Command, Driver, ExchangePurpose, Phase, log_failure};
 
 /// Pools larger than this exchange state less often, to limit the load. memberlist's threshold.
 const SMALL_PUSH_PULL: usize = 32;
-/// Multiplied by the probe interval: time between attempts to reach a failed member.
-const RECONNECT_MULT: u32 = 10;
 /// Fraction of `reconnect_timeout` between two searches for expired members.
 const REAP_SHARE: u32 = 10;
 /// Shortest and longest time between these searches.
@@ -33,16 +32,20 @@ const FETCH_PAUSE_MAX: Duration = Duration::from_secs(10);
 const NEW_ITEMS_MAX: usize = 16;
 
 /// Why a message is not merged.
-enum Refusal {
+pub(crate) enum Refusal {
     /// The sender's pool has another cluster.
-    Foreign(String),
+    Foreign {
+        reason: String,
+        /// That cluster, if this node could follow a restore to it.
+        successor: Option<Uuid>,
+    },
     /// Any other reason.
     Other(String),
 }
 
 impl Refusal {
     fn into_reason(self) -> String {
-        let (Self::Foreign(reason) | Self::Other(reason)) = self;
+        let (Self::Foreign { reason, .. } | Self::Other(reason)) = self;
         reason
     }
 }
@@ -61,10 +64,6 @@ impl Driver {
         let first_reconnect = reconnect / 2 + spread(self, reconnect / 2);
         self.set_timer(first_reconnect, Due::Reconnect);
         self.set_timer(self.reap_interval(), Due::Reap);
-    }
-
-    fn reconnect_interval(&self) -> Duration {
-        self.settings.probe_interval * RECONNECT_MULT
     }
 
     fn reap_interval(&self) -> Duration {
@@ -196,6 +195,11 @@ impl Driver {
             )));
         }
         if hello.identity.id == own.id {
+            // Another member's probe of an address that this node has given up, and that still leads here.
+            if theirs.entries.is_empty() && hello.identity.addr != own.addr {
+                let reason = format!("{OTHER_NODE}: '{}' has moved to {}", own.name, own.addr);
+                return Err(Refusal::Other(reason));
+            }
             let reason = in_use(&hello.identity, own);
             // Without an entry it is another member's probe.
             if let Some(copy) = theirs.sender_entry() {
@@ -204,7 +208,10 @@ impl Driver {
             }
             return Err(Refusal::Other(reason));
         }
-        self.check_cluster(kind, theirs).map_err(Refusal::Foreign)?;
+        if let Err(reason) = self.check_cluster(kind, theirs) {
+            let successor = self.successor_in(theirs);
+            return Err(Refusal::Foreign { reason, successor });
+        }
         if kind == FrameKind::Join {
             let is_listed = |identity: &&Identity| {
                 self.view
@@ -235,7 +242,7 @@ impl Driver {
             Ok(true) => self.merge(kind, &request),
             Ok(false) => {}
             // A sender that has a summary finds out the same from the answer, and so can report it, too.
-            Err(Refusal::Foreign(_)) if request.summary.is_some() => {
+            Err(Refusal::Foreign { .. }) if request.summary.is_some() => {
                 return Ok(self.introduction(to));
             }
             Err(refusal) => {
@@ -262,16 +269,15 @@ impl Driver {
     }
 
     /// Merges the response to a join.
-    pub(super) fn joined(&mut self, answer: Exchange) -> Result<(), String> {
-        self.follow_restore(&answer);
+    pub(super) fn joined(&mut self, answer: Exchange) -> Result<(), Refusal> {
         match self.admit(FrameKind::Join, &answer) {
             Ok(true) => {}
             Ok(false) => return Ok(()),
             Err(refusal) => {
-                if matches!(refusal, Refusal::Foreign(_)) {
+                if matches!(refusal, Refusal::Foreign { .. }) {
                     self.shun(&answer);
                 }
-                return Err(refusal.into_reason());
+                return Err(refusal);
             }
         }
         self.metadata.lock().user.ignore_before(answer.event_clock);
@@ -376,18 +382,18 @@ impl Driver {
         purpose: ExchangePurpose,
     ) {
         let request = self.request(kind, Some(with.id));
-        self.send_request(request, with, kind, purpose);
+        self.send_request(request, with.addr, kind, purpose);
     }
 
     /// Sends a request to a member.
     pub(super) fn send_request(
         &mut self,
         request: Exchange,
-        with: &Identity,
+        addr: SocketAddr,
         kind: FrameKind,
         purpose: ExchangePurpose,
     ) {
-        let (env, addr, requests) = (self.env.clone(), with.addr, self.requests_in.clone());
+        let (env, requests) = (self.env.clone(), self.requests_in.clone());
         let shared = Arc::clone(&self.shared);
         self.tasks.spawn(async move {
             let result = sync::exchange(&env, &shared, addr, kind, &request).await;
@@ -407,12 +413,23 @@ impl Driver {
         let (failure, digest) = match result {
             Ok(answer) if matches!(purpose, ExchangePurpose::Confront) => {
                 // The conflict is recorded, and nothing else is wanted.
-                let _ = self.check_cluster(FrameKind::Join, &answer);
+                if self.check_cluster(FrameKind::Join, &answer).is_err() {
+                    // Looking for it again would renew the alarm, and no setting could end that.
+                    self.known_servers.forget(answer.hello.identity.id);
+                    self.known_members.remove(&answer.hello.identity.id);
+                    self.schedule_snapshot();
+                }
                 return;
             }
             Ok(answer) => {
                 match self.admit(FrameKind::Sync, &answer) {
-                    Ok(true) => self.merge(FrameKind::Sync, &answer),
+                    Ok(true) => {
+                        // A node that has met nobody since its start is a new member, as after a join.
+                        if self.swim.iter_membership_state().next().is_none() {
+                            self.metadata.lock().user.ignore_before(answer.event_clock);
+                        }
+                        self.merge(FrameKind::Sync, &answer);
+                    }
                     Ok(false) => {}
                     Err(refusal) => {
                         let reason = refusal.into_reason();
@@ -430,6 +447,11 @@ impl Driver {
             ExchangePurpose::Routine | ExchangePurpose::Confront => {}
             ExchangePurpose::Compare { with } if failure.is_none() => self.compared(&with, digest),
             ExchangePurpose::Compare { .. } => {}
+            ExchangePurpose::Reconnect(target) => {
+                if let Some(error) = &failure {
+                    self.reconnect_failed(target, error);
+                }
+            }
             ExchangePurpose::Fetch { id, attempt } => self.fetched(id, attempt),
             ExchangePurpose::SuspectCheck(check) => self.checked(check, failure.as_ref()),
         }
@@ -460,23 +482,6 @@ impl Driver {
         let others: Vec<_> = others.collect();
         let index = self.random_index(others.len())?;
         Some(others[index].clone())
-    }
-
-    /// Contacts one failed member. Heals partitions, even when foca knows no living member.
-    pub(super) fn reconnect(&mut self) {
-        self.set_timer(self.reconnect_interval(), Due::Reconnect);
-        let failed: Vec<_> = self
-            .view
-            .members()
-            .into_iter()
-            .filter(|member| member.status == Status::Failed)
-            .filter_map(|member| self.view.swim_state(member.id).map(|(who, _)| who.clone()))
-            .collect();
-        if self.phase != Phase::Left
-            && let Some(index) = self.random_index(failed.len())
-        {
-            self.start_exchange(&failed[index], FrameKind::Sync, ExchangePurpose::Routine);
-        }
     }
 
     /// Removes members that have been down for too long.
@@ -527,7 +532,12 @@ impl Driver {
             && let Some(who) = self.random_member(Some(id))
         {
             self.fetching_all = true;
-            self.send_request(self.digest_request(who.id), &who, FrameKind::Sync, purpose);
+            self.send_request(
+                self.digest_request(who.id),
+                who.addr,
+                FrameKind::Sync,
+                purpose,
+            );
         } else if let Some((who, _)) = self.view.swim_state(id) {
             let who = who.clone();
             self.start_exchange(&who, FrameKind::Fetch, purpose);

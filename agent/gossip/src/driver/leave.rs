@@ -168,7 +168,11 @@ impl Driver {
         snapshot.left = self.phase >= Phase::Departing;
         snapshot.address = Some(self.identity.addr);
         snapshot.cluster = cluster_of(&self.own_tags()).filter(|_| !snapshot.left);
+        if !snapshot.left {
+            snapshot.former_clusters.clone_from(&self.former_clusters);
+        }
         snapshot.members = self.known_members.clone();
+        snapshot.servers = self.known_servers.clone();
         snapshot
     }
 }

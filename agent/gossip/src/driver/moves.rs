@@ -12,7 +12,7 @@ use super::super::codec::{Entry, Exchange, FrameKind};
 use super::super::conflicts::{Conflict, in_use};
 use super::super::holder::{CONNECT_TIME_MIN, Presence, Prober};
 use super::super::identity::Identity;
-use super::{Command, Driver, Phase};
+use super::{Command, Driver, Phase, Refusal};
 
 /// Most members of a joining pool that are probed before the answer. One copy is enough to refuse it.
 const JOIN_PROBES_MAX: usize = 4;
@@ -154,7 +154,8 @@ impl Driver {
                 let _ = reply.send(answer);
             }
             Command::Joined { answer, reply } => {
-                let joined = refusal(&answer).map_or_else(|| self.joined(answer), Err);
+                let refusal = refusal(&answer).map(Refusal::Other);
+                let joined = refusal.map_or_else(|| self.joined(answer), Err);
                 self.reply_when_visible(reply, joined);
             }
             _ => {}

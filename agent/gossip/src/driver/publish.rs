@@ -14,6 +14,7 @@ impl Driver {
     pub(super) fn publish(&mut self, events: Vec<Event>) {
         let seen = self.env.clock.unix_ms();
         for event in &events {
+            self.remember_server(event, seen);
             match event {
                 Event::Joined(member) | Event::Updated(member) | Event::Leaving(member) => {
                     if member.id != self.settings.id && is_active(member.status) {
@@ -34,6 +35,20 @@ impl Driver {
         let local = self.view.member(self.settings.id).cloned();
         self.shared.publish(local, events);
         self.schedule_snapshot();
+    }
+
+    fn remember_server(&mut self, event: &Event, unix_ms: u64) {
+        let (member, view) = (event.member(), &self.view);
+        match event {
+            _ if member.id == self.settings.id => {}
+            // Only `reconnect_timeout` has passed. A member that was pruned, replaced or is foreign keeps its state.
+            Event::Reaped(_) if view.swim_state(member.id).is_none() => {}
+            Event::Reaped(_) => self.known_servers.forget(member.id),
+            _ => {
+                let is_listed = |id| view.member(id).is_some();
+                self.known_servers.update(member, unix_ms, is_listed);
+            }
+        }
     }
 
     /// Updates this node's coordinate from the round-trip time of the last probe.

@@ -4,12 +4,14 @@
 //! is contacted over TCP before its suspicion expires, and a death that another member reports is checked in the same
 //! way.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use foca::{Incarnation, State};
 
 use super::super::JoinError;
 use super::super::codec::{Entry, FrameKind};
+use super::super::holder::says_gone;
 use super::super::identity::Identity;
 use super::super::swim::{Due, SuspectCheck};
 use super::{Driver, ExchangePurpose, Phase, log_failure};
@@ -69,7 +71,7 @@ impl Driver {
         let request = self.exchange_with(Some(who.id), entries);
         self.send_request(
             request,
-            &who,
+            who.addr,
             FrameKind::Fetch,
             ExchangePurpose::SuspectCheck(check),
         );
@@ -77,8 +79,14 @@ impl Driver {
 
     /// Handles the result of a check; `failure` is the reason if there was no response.
     pub(super) fn checked(&mut self, mut check: SuspectCheck, failure: Option<&JoinError>) {
-        let refused = matches!(failure, Some(JoinError::Connect { source, .. })
-            if source.kind() == io::ErrorKind::ConnectionRefused);
+        let refused = match failure {
+            Some(JoinError::Connect { source, .. }) => {
+                source.kind() == io::ErrorKind::ConnectionRefused
+            }
+            // Another node has the address.
+            Some(JoinError::Refused { reason, .. }) => says_gone(reason),
+            _ => false,
+        };
         if refused {
             check.refusals += 1;
             if check.refusals < REFUSALS {
@@ -111,11 +119,16 @@ impl Driver {
 
     /// Contacts members that are dead here but alive for another member, so that they start a new generation.
     pub(super) fn revive(&mut self, entries: &[Entry]) {
+        // foca remembers a death for longer than the member list does.
+        let dead: BTreeMap<_, _> = (self.swim.iter_membership_state())
+            .filter(|member| member.state() == State::Down)
+            .map(|member| (member.id().id, member.id()))
+            .collect();
         let living: Vec<Identity> = entries
             .iter()
             .filter(|entry| entry.member.state() == State::Alive)
             .map(|entry| entry.member.id())
-            .filter(|who| self.view.swim_state(who.id) == Some((*who, false)))
+            .filter(|who| who.id != self.settings.id && dead.get(&who.id) == Some(who))
             .filter(|who| self.metadata.lock().intent_for(who).is_none())
             .take(REVIVED_MAX)
             .cloned()

@@ -76,3 +76,26 @@ async fn third_member_does_not_bring_a_copy_into_the_pool() {
     assert!(refusal.contains("is in use by 'B'"), "{refusal}");
     assert_eq!(peers[0].gossip.members().len(), 2);
 }
+
+#[tokio::test]
+async fn member_moves_although_its_old_address_still_leads_to_it() {
+    // No probe of SWIM declares the old address dead.
+    let slow = |s: &mut Settings| s.probe_interval = Duration::from_secs(600);
+    let (a, b) = (Peer::with("A", slow).await, Peer::with("B", slow).await);
+    b.join(&a).await.unwrap();
+    b.gossip.shutdown().await;
+    let public = tokio::net::TcpListener::bind((b.settings.bind.ip(), 0));
+    let public = public.await.unwrap();
+    let advertise = public.local_addr().unwrap();
+    let b = b.restart(|settings| settings.advertise = advertise).await;
+    let private = b.settings.bind;
+    tokio::spawn(async move {
+        while let Ok((mut from, _)) = public.accept().await {
+            let mut to = tokio::net::TcpStream::connect(private).await.unwrap();
+            let _ = tokio::io::copy_bidirectional(&mut from, &mut to).await;
+        }
+    });
+    b.join(&a).await.unwrap();
+    assert_eq!(a.member(&b).unwrap().addr, advertise);
+    assert_eq!(b.gossip.conflicts(), []);
+}

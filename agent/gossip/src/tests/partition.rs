@@ -164,6 +164,28 @@ async fn both_sides_of_a_partition_merge_after_it() {
 }
 
 #[tokio::test]
+async fn both_sides_merge_after_a_partition_that_has_outlasted_the_member_list() {
+    let (peers, faults) = faulty_pool(&["A", "B", "C"], |settings| {
+        settings.reconnect_timeout = Duration::from_millis(200);
+        if settings.name == "C" {
+            settings.tags = Tags::from([("role", "node")]);
+        }
+    })
+    .await;
+    for cut_off in [&peers[0], &peers[2]] {
+        isolate(&faults, cut_off);
+        for peer in peers.iter().filter(|peer| !std::ptr::eq(*peer, cut_off)) {
+            for (one, other) in [(peer, cut_off), (cut_off, peer)] {
+                let is_reaped = |me: &Peer| me.member(other).is_none();
+                one.wait_until("the other is reaped", is_reaped).await;
+            }
+        }
+        faults.lock().unwrap().isolated.clear();
+        wait_until_all_alive(&peers).await;
+    }
+}
+
+#[tokio::test]
 async fn tags_set_during_a_partition_arrive_after_it() {
     let (peers, faults) = faulty_pool(&["A", "B", "C"], |_| {}).await;
     isolate(&faults, &peers[0]);

@@ -143,6 +143,43 @@ async fn rejoin_ignores_another_node_at_a_known_address() {
 }
 
 #[tokio::test]
+async fn node_finds_a_server_that_was_down_during_its_rejoin() {
+    let peers = pool(&["A", "B"]).await;
+    for peer in &peers {
+        peer.gossip.shutdown().await;
+    }
+    let b = peers[1].restart(|_| {}).await;
+    assert_eq!(b.gossip.rejoin().await, 0);
+    std::fs::remove_file(&peers[0].settings.snapshot).unwrap();
+    let a = peers[0].restart(|_| {}).await;
+    a.wait_for_status(&b, Status::Alive).await;
+    b.wait_for_status(&a, Status::Alive).await;
+}
+
+#[tokio::test]
+async fn node_with_a_keyring_restarts_on_a_full_disk() {
+    let (disk, mut env) = (Arc::new(agent_env::MemoryDisk::new()), Env::real());
+    env.disk = disk.clone();
+    env.disk.create_dir_all("/serf".as_ref()).unwrap();
+    let mut settings = settings("A", &tempfile::tempdir().unwrap());
+    settings.snapshot = "/serf/local.snapshot".into();
+    settings.encryption = Some(Encryption {
+        key: Some("AAAAAAAAAAAAAAAAAAAAAA==".parse().unwrap()),
+        file: Some("/serf/local.keyring".into()),
+        verify_incoming: true,
+        verify_outgoing: true,
+    });
+    let first = start(env.clone(), settings.clone()).await.unwrap();
+    first.shutdown().await;
+    disk.set_capacity(Some(disk.bytes()));
+    let second = start(env.clone(), settings.clone()).await.unwrap();
+    disk.set_capacity(None);
+    second.shutdown().await;
+    let stored = snapshot::peek(&env, &settings.snapshot).unwrap();
+    assert_eq!(stored.generation, second.local().generation);
+}
+
+#[tokio::test]
 async fn node_starts_with_an_invalid_snapshot() {
     let a = Peer::new("A").await;
     a.gossip.shutdown().await;

@@ -3,6 +3,7 @@
 //! `docs/status.md` lists the problems, and `tests/processes/diagnosis.rs` follows each remedy.
 
 mod alarms;
+mod datacenters;
 mod local;
 mod members;
 mod outage;
@@ -46,6 +47,7 @@ pub(super) fn problems(
             found.extend(expiring_root(observed, unix_ms));
         }
     }
+    found.extend(datacenters::problems(observed));
     found.extend(expiring_certificates(observed, unix_ms));
     found.extend(observed.catalog.iter().flat_map(failing_checks));
     if let Some(owner) = &observed.owner {

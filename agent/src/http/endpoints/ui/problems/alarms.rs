@@ -70,16 +70,22 @@ fn refused_join(
         "If both clusters are meant to exist, correct the join address, and skip the other steps.",
     )];
     match outsider {
-        Some(Outsider::Orphan(node)) => steps.extend([
+        Some(Outsider::Orphan { node, has_acls: true }) => steps.extend([
+            Step::manual(format!(
+                "No server of the cluster of {node} is alive. To move {node} to the other cluster, stop its agent, and remove `serf/local.snapshot` from its data directory."
+            )),
+            Step::manual(format!("Start the agent on {node} again, with ACL tokens of that cluster.")),
+        ]),
+        Some(Outsider::Orphan { node, has_acls: false }) => steps.extend([
             leave(format!("No server of the cluster of {node} is alive. To move {node} to the other cluster, run on {node}:"), node),
             Step::manual(format!("Start the agent on {node} again.")),
         ]),
-        Some(Outsider::Stray { node, is_only_server: true }) => steps.extend([
+        Some(Outsider::Stray { node, is_only_server: true, has_acls }) => steps.extend([
             Step::manual(format!(
                 "{node} has probably formed a cluster of its own by mistake. Remove `bootstrap` from its flags and configuration."
             )),
             // Its cluster has other tokens, or none.
-            match observed.has_acls {
+            match *has_acls || observed.has_acls {
                 true => Step::manual(format!(
                     "Writes that only it has are given up. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
                 )),
@@ -106,6 +112,6 @@ fn refused_join(
 
 fn give_up(choice: &str) -> Step {
     Step::manual(format!(
-        "{choice} Run `agent leave` on its clients and `agent operator raft set-aside -node=NAME` on its servers. Then start them all again without `bootstrap` and `bootstrap_expect`."
+        "{choice} Stop its agents. Run `agent operator raft set-aside -data-dir=DIR` on its servers, and remove `serf/local.snapshot` from the data directories of its clients. Then start them all again without `bootstrap` and `bootstrap_expect`."
     ))
 }

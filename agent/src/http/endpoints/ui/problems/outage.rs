@@ -251,7 +251,7 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
         (
             format!("no server with data is alive: {}", names(&down)),
             format!(
-                "Start {} again with their data directories. If they are permanently lost, form a new cluster, restore a snapshot, and set `retry_join` of this agent to the new servers.",
+                "Start {} again with their data directories. Only if those are lost: stop the clients and all new servers, form a new cluster with empty data directories, restore a snapshot, and start the clients again with the new servers in `retry_join`.",
                 names(&down)
             ),
         )

@@ -1,0 +1,103 @@
+//! Contacts members that have failed, and remembered servers that are missing. This heals a partition of any length,
+//! even when foca knows no living member.
+//!
+//! Each request names its receiver, so another node that has got the address is left alone.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::super::affiliation::{CLUSTER, is_server};
+use super::super::codec::FrameKind;
+use super::super::events::is_active;
+use super::super::holder::says_gone;
+use super::super::swim::Due;
+use super::super::{JoinError, Status};
+use super::{Driver, ExchangePurpose, Phase};
+
+/// Multiplied by the probe interval: time between attempts.
+const RECONNECT_MULT: u32 = 10;
+/// Most missing servers that are contacted in one attempt.
+const SERVERS_MAX: usize = 3;
+
+/// A node to contact.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Target {
+    pub(super) id: Uuid,
+    pub(super) addr: SocketAddr,
+}
+
+impl Driver {
+    pub(super) fn reconnect_interval(&self) -> Duration {
+        self.settings.probe_interval * RECONNECT_MULT
+    }
+
+    /// Contacts a few missing servers, and one other failed member. Servers are drawn separately, because a large pool
+    /// may have hundreds of failed clients.
+    pub(super) fn reconnect(&mut self) {
+        self.set_timer(self.reconnect_interval(), Due::Reconnect);
+        if self.phase == Phase::Left {
+            return;
+        }
+        let mut targets = self.draw(self.missing_servers(), SERVERS_MAX);
+        let members = self.view.members().into_iter();
+        let failed = members
+            .filter(|member| member.status == Status::Failed)
+            .map(|member| Target {
+                id: member.id,
+                addr: member.addr,
+            });
+        let failed = failed.filter(|one| !targets.contains(one)).collect();
+        targets.extend(self.draw(failed, 1));
+        for target in targets {
+            self.exchange_at(target, FrameKind::Sync, ExchangePurpose::Reconnect(target));
+        }
+    }
+
+    /// Handles a failed attempt. A node that runs and refuses is asked to join, so that both sides report the reason.
+    pub(super) fn reconnect_failed(&mut self, target: Target, error: &JoinError) {
+        if matches!(error, JoinError::Refused { reason, .. } if !says_gone(reason)) {
+            self.exchange_at(target, FrameKind::Join, ExchangePurpose::Confront);
+        }
+    }
+
+    /// Whether a server with Raft data is alive.
+    pub(super) fn has_living_server(&self) -> bool {
+        let mut members = self.view.alive().filter_map(|who| self.view.member(who.id));
+        members.any(|member| is_active(member.status) && member.tags.contains_key(CLUSTER))
+    }
+
+    /// The remembered servers that are not alive. A client that has a server leaves the search to that one.
+    fn missing_servers(&self) -> Vec<Target> {
+        if !is_server(&self.settings.tags) && self.has_living_server() {
+            return Vec::new();
+        }
+        let known: Vec<(Uuid, SocketAddr)> = if self.known_servers.is_empty() {
+            // A snapshot of an earlier release does not tell which members are servers.
+            let members = self.known_members.iter();
+            let unlisted = members.filter(|(id, _)| self.view.member(**id).is_none());
+            unlisted.map(|(id, member)| (*id, member.addr)).collect()
+        } else {
+            let servers = self.known_servers.iter();
+            servers.map(|(id, server)| (id, server.addr)).collect()
+        };
+        let known = known.into_iter().map(|(id, addr)| Target { id, addr });
+        known
+            .filter(|one| !matches!(self.view.swim_state(one.id), Some((_, true))))
+            .collect()
+    }
+
+    /// At most `count` of `targets`, at random.
+    fn draw(&self, mut targets: Vec<Target>, count: usize) -> Vec<Target> {
+        let next = || Some(targets.swap_remove(self.random_index(targets.len())?));
+        std::iter::from_fn(next).take(count).collect()
+    }
+
+    fn exchange_at(&mut self, target: Target, kind: FrameKind, purpose: ExchangePurpose) {
+        if self.settings.allows(target.addr) {
+            let request = self.request(kind, Some(target.id));
+            self.send_request(request, target.addr, kind, purpose);
+        }
+    }
+}
