@@ -94,7 +94,13 @@ pub(crate) fn decide(situation: &Situation<'_>) -> Decision {
         Bootstrap::Never => Decision::Wait(Reason::ToBeAdded),
         Bootstrap::Alone if !situation.everybody_was_asked => Decision::Wait(Reason::Answers),
         Bootstrap::Alone => Decision::FormAlone,
-        Bootstrap::Expect(expected) => expect(situation.own, expected.get(), &servers),
+        Bootstrap::Expect(expected) => match expect(situation.own, expected.get(), &servers) {
+            // Enough servers without data may have met before a server with data has answered.
+            Decision::FormWith(_) if !situation.everybody_was_asked => {
+                Decision::Wait(Reason::Answers)
+            }
+            decision => decision,
+        },
     }
 }
 
@@ -194,6 +200,15 @@ mod tests {
         let members = [member(1, &[("bootstrap", "1")])];
         let mut s = situation(Bootstrap::Alone, &members);
         assert_eq!(decide(&s), Decision::FormAlone);
+        s.everybody_was_asked = false;
+        assert_eq!(decide(&s), Decision::Wait(Reason::Answers));
+    }
+
+    #[test]
+    fn expected_servers_form_a_cluster_only_after_trying_all_join_addresses() {
+        let members = [member(1, &[("expect", "2")]), member(2, &[("expect", "2")])];
+        let mut s = situation(expects(2), &members);
+        assert_eq!(decide(&s), Decision::FormWith(vec![Uuid::from_u128(2)]));
         s.everybody_was_asked = false;
         assert_eq!(decide(&s), Decision::Wait(Reason::Answers));
     }
