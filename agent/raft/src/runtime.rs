@@ -50,11 +50,11 @@ impl AsyncRuntime for TokioRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timeout<F> {
-        Timeout(Box::pin(future), Box::pin(time::sleep(duration)))
+        Timeout::new(time::sleep(duration), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(deadline: Instant, future: F) -> Timeout<F> {
-        Timeout(Box::pin(future), Box::pin(time::sleep_until(deadline.0)))
+        Timeout::new(time::sleep_until(deadline.0), future)
     }
 
     fn is_panic(error: &JoinError) -> bool {
@@ -93,8 +93,22 @@ pub(crate) async fn extend_timeout<F: Future>(deadline: time::Instant, future: F
     .await
 }
 
-/// A future with a deadline that [`extend_timeout`] can move.
-pub struct Timeout<F>(Pin<Box<F>>, Pin<Box<time::Sleep>>);
+/// A future with a deadline that is later while the future waits in [`extend_timeout`].
+pub struct Timeout<F> {
+    future: Pin<Box<F>>,
+    deadline: time::Instant,
+    timer: Pin<Box<time::Sleep>>,
+}
+
+impl<F> Timeout<F> {
+    fn new(timer: time::Sleep, future: F) -> Self {
+        Self {
+            future: Box::pin(future),
+            deadline: timer.deadline(),
+            timer: Box::pin(timer),
+        }
+    }
+}
 
 /// The deadline of a [`Timeout`] has passed.
 #[derive(Debug, thiserror::Error)]
@@ -106,13 +120,14 @@ impl<F: Future> Future for Timeout<F> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         EXTENSION.set(None);
-        if let Poll::Ready(output) = self.0.as_mut().poll(context) {
+        if let Poll::Ready(output) = self.future.as_mut().poll(context) {
             return Poll::Ready(Ok(output));
         }
-        if let Some(later) = EXTENSION.get().filter(|later| *later > self.1.deadline()) {
-            self.1.as_mut().reset(later);
+        let deadline = self.deadline.max(EXTENSION.get().unwrap_or(self.deadline));
+        if deadline != self.timer.deadline() {
+            self.timer.as_mut().reset(deadline);
         }
-        self.1.as_mut().poll(context).map(|()| Err(Elapsed))
+        self.timer.as_mut().poll(context).map(|()| Err(Elapsed))
     }
 }
 
