@@ -391,7 +391,7 @@ impl LogReader {
 
     /// The term of the entry at `index`; `None` if that is purged or beyond the end.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
-        Some(self.shared.index().location(index)?.term)
+        self.shared.index().term(index)
     }
 
     /// The current or last time that openraft has waited for the disk.
@@ -406,12 +406,10 @@ impl LogReader {
 
     /// The number of syncs, and whether an entry or a vote waits for one.
     pub(crate) fn sync_progress(&self) -> Sample {
-        let last = self
-            .last()
-            .and_then(|id| self.shared.index().location(id.index));
+        let has_unwritten = self.shared.index().has_unwritten();
         Sample {
             completed: self.shared.metrics().syncs,
-            has_work: last.is_some_and(|last| last.segment == 0) || self.is_waiting_for_disk(),
+            has_work: has_unwritten || self.is_waiting_for_disk(),
         }
     }
 

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::LogReader;
 use super::index::Version;
+use super::{LogReader, read};
 use crate::types::{Entry, LogId};
 
 /// How far a log has been read.
@@ -46,7 +46,9 @@ impl LogReader {
         let start = if reset { begin } else { cursor.end.max(begin) };
         let mut entries = Vec::new();
         while start + (entries.len() as u64) < end {
-            let chunk = self.read(start + entries.len() as u64, end, super::READ_BYTES)?;
+            // Also of a log that is closed: its last entries may have counted for a commit.
+            let from = start + entries.len() as u64;
+            let chunk = read::entries(&self.shared, from, end, super::READ_BYTES)?;
             if chunk.is_empty() {
                 break;
             }

@@ -269,11 +269,22 @@ impl Index {
 
     /// Location of an entry; `None` if it does not exist or is not written.
     pub(super) fn location(&self, index: u64) -> Option<EntryLocation> {
+        self.slot(index).filter(|location| location.segment != 0)
+    }
+
+    /// Term of an entry, written or not; `None` if it does not exist.
+    pub(super) fn term(&self, index: u64) -> Option<u64> {
+        Some(self.slot(index)?.term)
+    }
+
+    /// Whether an entry waits to be written.
+    pub(super) fn has_unwritten(&self) -> bool {
+        self.locations.back().is_some_and(|last| last.segment == 0)
+    }
+
+    fn slot(&self, index: u64) -> Option<EntryLocation> {
         let at = usize::try_from(index.checked_sub(self.first)?).ok()?;
-        self.locations
-            .get(at)
-            .copied()
-            .filter(|location| location.segment != 0)
+        self.locations.get(at).copied()
     }
 
     /// Index of the last entry in the segments up to number `segment`, or else of the last purged one.

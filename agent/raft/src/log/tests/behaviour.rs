@@ -45,7 +45,10 @@ fn entries_are_readable_before_they_are_durable() {
         result.unwrap();
         assert_eq!(all(&store).await, entries(1, 0..3, 10));
         assert!(durable.try_recv().is_err(), "not durable yet");
+        assert_eq!(store.reader().term_at(2), Some(1));
+        assert!(store.reader().sync_progress().has_work);
         durable.await.unwrap().unwrap();
+        assert!(!store.reader().sync_progress().has_work);
     });
 }
 
