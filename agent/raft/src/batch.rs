@@ -77,7 +77,7 @@ impl Batcher for ProposalBatcher {
         let (commands, answers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let commands = commands.into_iter().map(Payload);
         let mut results = match self.raft.client_write_many(commands).await {
-            Ok(results) => results,
+            Ok(results) => results.fuse(),
             Err(fatal) => {
                 let error = stopped(&fatal);
                 for answer in answers {
