@@ -589,6 +589,11 @@ impl Consensus {
         _guard: &tokio::sync::MutexGuard<'_, ()>,
     ) -> Result<(), Error> {
         self.check_disk_space()?;
+        // For a moment after a leader has removed itself, openraft takes its changes although it no longer leads.
+        let status = self.status();
+        if !status.peers.contains_key(&status.id) {
+            return Err(Error::NotLeader);
+        }
         // Voters that are removed do not stay as learners.
         self.raft
             .change_membership(change, false)
