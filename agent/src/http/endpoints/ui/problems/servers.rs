@@ -1,6 +1,7 @@
 //! Problems of the servers of a cluster that has a leader.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::super::cluster::{last_contact, member};
 use super::{force_leave, leave, list};
@@ -8,6 +9,9 @@ use crate::leader::autopilot::{ClusterHealth, ServerHealth};
 use crate::node::ClusterObservations;
 use agent_gossip::Status;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
+
+/// Age up to which a response to the leader shows that a server runs: less than gossip takes to declare it failed.
+const RESPONSE_AGE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) fn problems(
     observed: &ClusterObservations,
@@ -78,6 +82,24 @@ fn unhealthy_server(
                     "Server {name} is not healthy: {contact}, and is {behind} log entries behind."
                 ),
                 vec![Step::agent(text, "status", &[]).on(name)],
+            )
+        }
+        "failed"
+            if server
+                .last_contact
+                .is_some_and(|age| age <= RESPONSE_AGE_MAX) =>
+        {
+            warning(
+                Kind::ServerDown,
+                format!("Server {name} responds to the leader, but gossip does not reach it."),
+                vec![
+                    Step::manual(format!(
+                        "Allow TCP and UDP to the gossip port of {name} (8301 by default), in both directions."
+                    )),
+                    Step::manual(format!(
+                        "If its log says `No installed keys could decrypt the message`, it has missed a key rotation. Stop {name}, delete `serf/local.keyring` and `serf/remote.keyring` in its data directory, and start it with the current key in `encrypt`."
+                    )),
+                ],
             )
         }
         "failed" => warning(

@@ -92,6 +92,7 @@ impl Cluster {
     fn lose(&mut self, n: usize, status: Status) {
         self.member(n).status = status;
         self.servers[n - 1].member_status = status.to_string();
+        self.servers[n - 1].last_contact = Some(Duration::from_secs(9));
         self.servers[n - 1].healthy = false;
     }
 
@@ -142,7 +143,7 @@ type Row = (fn(&mut Cluster), Severity, &'static str, &'static str);
 fn each_problem_has_a_remedy() {
     use Severity::{Critical, Warning};
     #[rustfmt::skip]
-    let rows: [Row; 22] = [
+    let rows: [Row; 23] = [
         (|c| c.without_leader(), Critical, "an election is under way, with 3 of 3 voters alive.", "Wait a few seconds"),
         (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Left); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`agent join 127.0.0.3:8301`"),
         (|c| { c.without_leader(); c.servers.clear(); c.observed.members.clear(); }, Critical, "this agent knows no server", "`agent join`"),
@@ -151,6 +152,7 @@ fn each_problem_has_a_remedy() {
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::ForeignCluster)), Warning, "It was found.", "Do this."),
         (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle { what: "s4 is blocked.".to_owned(), remedy: "Open it.", kind: ObstacleKind::Local }); }, Critical, "on s1. s4 is blocked.", "Open it."),
         (|c| c.lose(2, Status::Failed), Warning, "Server s2 has failed", "`agent force-leave s2`"),
+        (|c| { c.lose(2, Status::Failed); c.servers[1].last_contact = Some(Duration::ZERO); }, Warning, "gossip does not reach it", "`serf/remote.keyring`"),
         (|c| { c.lose(2, Status::Failed); c.member(2).status = Status::Alive; }, Warning, "Server s2 is not healthy", "`agent status`"),
         (|c| c.lose(2, Status::Left), Warning, "Server s2 is in the Raft configuration, but not in the gossip pool.", "remove-peer -id=00000000-0000-0000-0000-000000000002`"),
         (|c| { c.servers[2].healthy = false; c.servers[2].last_index = 500; }, Warning, "Server s3 is not healthy: it last answered the leader 2ms ago, and is 400 log entries behind.", "`agent status`"),
