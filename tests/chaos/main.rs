@@ -113,16 +113,29 @@ fn inject(cluster: &mut TestCluster, round: &Round, random: &mut Random) {
     }
 }
 
-/// Ends the faults, first those of a majority if the round says so. Whoever is healed must take writes.
+/// Ends the faults, first those of a majority if the round says so. Whoever reaches the leader must take writes.
 fn heal(cluster: &mut TestCluster, round: &Round) {
     for minority in round.minority.map(Some).into_iter().chain([None]) {
         let mut effects = cluster.effects.clone();
         effects.retain(|effect| minority.is_some_and(|server| effect.concerns(server)));
         cluster.set_effects(effects);
         let healed = Instant::now();
-        for server in (1..=SERVERS).filter(|server| Some(*server) != minority) {
-            let what = format!("server {server} takes writes with {:?}", cluster.effects);
-            eventually(&what, || cluster.probes[server - 1].write());
+        let majority = (1..=SERVERS).filter(|server| Some(*server) != minority);
+        // The minority may go on leading, and a server that it is cut off from has nobody to forward to.
+        let (cut_off, linked): (Vec<_>, Vec<_>) = majority.partition(|server| {
+            let mut effects = cluster.effects.iter();
+            effects.any(|effect| effect.concerns(*server))
+        });
+        let mut groups: Vec<&[usize]> = linked.chunks(1).collect();
+        if groups.is_empty() {
+            groups.push(&cut_off);
+        }
+        for group in groups {
+            let what = format!("one of {group:?} takes writes with {:?}", cluster.effects);
+            eventually(&what, || {
+                let writes = group.iter().map(|one| cluster.probes[one - 1].write());
+                writes.reduce(Result::or).expect("no group is empty")
+            });
         }
         let (time, effects) = (healed.elapsed(), &cluster.effects);
         println!("    writable after {time:.1?} with {effects:?}");
