@@ -246,6 +246,11 @@ impl Server {
                 if index == 0 {
                     continue;
                 }
+                // A snapshot that was accepted counts as committed while it waits for the disk.
+                if index > applied {
+                    (self.committed, self.applied) = (self.committed.max(index - 1), applied);
+                    return Ok(());
+                }
                 return Err(format!(
                     "server {} lacks committed entry {index}",
                     observation.id

@@ -152,7 +152,9 @@ impl Swarm {
                 (Probe::Write { key, era }, Ok(_)) => {
                     self.probes.written.insert(host, now);
                     if !is_remote(host) {
-                        let committed = self.committed();
+                        // The servers that know the index may have been killed since they responded.
+                        let committed = Some(self.committed()).filter(|index| *index > 0);
+                        let committed = committed.unwrap_or(u64::MAX);
                         self.losses.acknowledge(key, host, era, committed);
                     }
                 }

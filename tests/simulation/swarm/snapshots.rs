@@ -79,6 +79,9 @@ impl Swarm {
             self.cluster.wipe(host);
             self.service(host).bootstrap_expect = Some(self.topology.servers);
         }
+        if self.losses.is_rebuilt && !self.losses.unbound_clients.is_empty() {
+            self.need_person("a client may belong to a cluster of which there is no snapshot");
+        }
         self.backups.clear();
         self.leader = None;
         self.losses.rebuild();
