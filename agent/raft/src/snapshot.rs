@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use arc_swap::ArcSwapOption;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{self, WireLogId, WireStoredMembership};
@@ -127,6 +128,8 @@ struct Inner {
     next_sequence: AtomicU64,
     /// Size of the newest snapshot opened or saved.
     latest_bytes: AtomicU64,
+    /// Why a snapshot could not be read since the last one was saved.
+    read_error: Arc<ArcSwapOption<String>>,
     /// Files that are removed when a snapshot lacks room.
     removable: OnceLock<Arc<Spares>>,
     /// Held while files are renamed or removed, so that two saves do not remove each other's files.
@@ -158,6 +161,7 @@ impl SnapshotStore {
             keep: keep.max(1),
             next_sequence: AtomicU64::new(1),
             latest_bytes: AtomicU64::new(0),
+            read_error: Arc::default(),
             removable: OnceLock::new(),
             names: Mutex::new(()),
         };
@@ -234,6 +238,11 @@ impl SnapshotStore {
         self.inner.latest_bytes.load(Ordering::Relaxed)
     }
 
+    /// Why the sections of a snapshot could not be read, if that has happened since the last call and the last save.
+    pub(crate) fn take_read_error(&self) -> Option<Arc<String>> {
+        self.inner.read_error.swap(None)
+    }
+
     /// Whether file operations should run on threads of their own.
     pub fn wants_threads(&self) -> bool {
         self.inner.disk.wants_threads()
@@ -265,6 +274,7 @@ impl SnapshotStore {
                 meta: Arc::new(meta),
                 body_start,
                 len,
+                read_error: self.inner.read_error.clone(),
             })
         })
     }
@@ -344,6 +354,8 @@ pub struct SnapshotFile {
     meta: Arc<Meta>,
     body_start: u64,
     len: u64,
+    /// That of its store.
+    read_error: Arc<ArcSwapOption<String>>,
 }
 
 impl std::fmt::Debug for SnapshotFile {

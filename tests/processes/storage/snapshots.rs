@@ -61,6 +61,47 @@ fn a_follower_that_missed_purged_entries_catches_up_with_a_snapshot() {
     written.check(cluster["B"].http(), "w", "stale");
 }
 
+#[test]
+fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
+    let mut cluster = Cluster::formed();
+    let config = cluster.path("snapshots.json");
+    fs::write(&config, FREQUENT_SNAPSHOTS).expect("a writable folder");
+    let config = config.display().to_string();
+    let flags = ["-server", "-config-file", &config];
+    for name in SERVERS {
+        cluster[name].kill();
+        cluster[name].start(&flags);
+    }
+    cluster.wait_for_voters(&SERVERS);
+    cluster["B"].kill();
+    let leader = &cluster[&*cluster.leader_among(&["A", "C"])];
+    // Enough for one snapshot, and too few for a second.
+    for key in 0..250 {
+        leader.put(&format!("/v1/kv/{key}"), "1");
+    }
+    let path = eventually("the leader has a snapshot", || {
+        let files = fs::read_dir(leader.data.join("raft/snapshots")).expect("a directory");
+        let mut paths = files.flatten().map(|file| file.path());
+        let found = paths.find(|path| path.extension().is_some_and(|end| end == "snap"));
+        found.ok_or("it has none")
+    });
+    // The log is purged after the snapshot has been recorded.
+    eventually("the leader knows of it", || {
+        let index = leader.info("raft", "last_snapshot_index")?;
+        (index != "0").then_some(()).ok_or(index)
+    });
+    let mut bytes = fs::read(&path).expect("a readable file");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 0xff;
+    fs::write(&path, bytes).expect("a writable file");
+    let leader = leader.name.clone();
+
+    cluster["B"].start(&flags);
+    cluster[&*leader].wait_for_line("replacing a snapshot that cannot be read");
+    cluster.wait_until_equal(&SERVERS);
+    assert_eq!(cluster["B"].value("249", "stale").as_deref(), Some("1"));
+}
+
 /// Load balancers and rolling updates rely on this: a ready server must not serve an old state.
 #[test]
 fn a_restarted_follower_is_ready_only_when_it_has_almost_caught_up() {

@@ -1,4 +1,5 @@
 use std::path::Path;
+use std::sync::Arc;
 
 use super::{
     Error, MAGIC, Meta, PREFIX_BYTES, SECTION_BYTES_MAX, SECTION_PREFIX_BYTES, SnapshotFile,
@@ -97,6 +98,10 @@ impl Iterator for SnapshotReader {
         }
         let section = self.section();
         self.ended = !matches!(section, Ok(Some(_)));
+        if let Err(error) = &section {
+            let why = Arc::new(error.to_string());
+            self.snapshot.read_error.store(Some(why));
+        }
         section.transpose()
     }
 }

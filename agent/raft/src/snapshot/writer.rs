@@ -180,12 +180,14 @@ impl Staged {
         store.remove_old()?;
         let latest = &writer.store.inner.latest_bytes;
         latest.store(writer.written, Ordering::Relaxed);
+        store.read_error.store(None);
         Ok(SnapshotFile {
             path: writer.path.clone(),
             file: writer.file.clone(),
             meta: Arc::new(writer.meta.clone()),
             body_start: writer.body_start,
             len: writer.written,
+            read_error: store.read_error.clone(),
         })
     }
 }
