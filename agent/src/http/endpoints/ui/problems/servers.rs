@@ -49,6 +49,13 @@ fn warning(kind: Kind, what: String, steps: Vec<Step>) -> Problem {
     Problem::new(kind, Severity::Warning, what, steps)
 }
 
+/// Whether a server responds to the leader although gossip has declared it failed.
+fn lacks_only_gossip(server: &ServerHealth) -> bool {
+    let age = server.last_contact;
+    server.member_status == Status::Failed.to_string()
+        && age.is_some_and(|age| age <= RESPONSE_AGE_MAX)
+}
+
 fn unhealthy_server(
     observed: &ClusterObservations,
     server: &ServerHealth,
@@ -84,24 +91,18 @@ fn unhealthy_server(
                 vec![Step::agent(text, "status", &[]).on(name)],
             )
         }
-        "failed"
-            if server
-                .last_contact
-                .is_some_and(|age| age <= RESPONSE_AGE_MAX) =>
-        {
-            warning(
-                Kind::ServerDown,
-                format!("Server {name} responds to the leader, but gossip does not reach it."),
-                vec![
-                    Step::manual(format!(
-                        "Allow TCP and UDP to the gossip port of {name} (8301 by default), in both directions."
-                    )),
-                    Step::manual(format!(
-                        "If its log says `No installed keys could decrypt the message`, it has missed a key rotation. Stop {name}, delete `serf/local.keyring` and `serf/remote.keyring` in its data directory, and start it with the current key in `encrypt`."
-                    )),
-                ],
-            )
-        }
+        "failed" if lacks_only_gossip(server) => warning(
+            Kind::ServerDown,
+            format!("Server {name} responds to the leader, but gossip does not reach it."),
+            vec![
+                Step::manual(format!(
+                    "Allow TCP and UDP to the gossip port of {name} (8301 by default), in both directions."
+                )),
+                Step::manual(format!(
+                    "If its log says `No installed keys could decrypt the message`, it has missed a key rotation. Stop {name}, delete `serf/local.keyring` and `serf/remote.keyring` in its data directory, and start it with the current key in `encrypt`."
+                )),
+            ],
+        ),
         "failed" => warning(
             Kind::ServerDown,
             format!("Server {name} has failed: it is not running, or is unreachable."),
@@ -148,12 +149,21 @@ impl Cluster<'_> {
     }
 
     fn no_tolerance(&self) -> Problem {
-        warning(
-            Kind::NoFailureTolerance,
-            "The failure tolerance is 0: if one more voter fails, the cluster loses its quorum."
-                .to_owned(),
-            vec![self.repair_first().unwrap_or_else(|| self.add_server())],
-        )
+        let steps = vec![self.repair_first().unwrap_or_else(|| self.add_server())];
+        let voters = self.voters();
+        let works =
+            |server: &&ServerHealth| server.voter && (server.healthy || lacks_only_gossip(server));
+        let (working, quorum) = (self.servers.iter().filter(works).count(), voters / 2 + 1);
+        let (severity, what) = if working < quorum {
+            let what = format!(
+                "Writes fail or are slow: {working} of {voters} voters healthy, {quorum} needed."
+            );
+            (Severity::Critical, what)
+        } else {
+            let what = "The failure tolerance is 0: if one more voter fails, the cluster loses its quorum.";
+            (Severity::Warning, what.to_owned())
+        };
+        Problem::new(Kind::NoFailureTolerance, severity, what, steps)
     }
 
     fn even_voters(&self) -> Option<Problem> {

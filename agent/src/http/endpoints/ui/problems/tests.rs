@@ -143,7 +143,7 @@ type Row = (fn(&mut Cluster), Severity, &'static str, &'static str);
 fn each_problem_has_a_remedy() {
     use Severity::{Critical, Warning};
     #[rustfmt::skip]
-    let rows: [Row; 23] = [
+    let rows: [Row; 24] = [
         (|c| c.without_leader(), Critical, "an election is under way, with 3 of 3 voters alive.", "Wait a few seconds"),
         (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Left); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`agent join 127.0.0.3:8301`"),
         (|c| { c.without_leader(); c.servers.clear(); c.observed.members.clear(); }, Critical, "this agent knows no server", "`agent join`"),
@@ -158,6 +158,7 @@ fn each_problem_has_a_remedy() {
         (|c| { c.servers[2].healthy = false; c.servers[2].last_index = 500; }, Warning, "Server s3 is not healthy: it last answered the leader 2ms ago, and is 400 log entries behind.", "`agent status`"),
         (|c| { c.member(1).tags.insert("bootstrap", "1"); c.lose(2, Status::Failed); }, Warning, "runs with `-bootstrap`", "Repair the unhealthy servers first: s2."),
         (|c| if let Some(health) = &mut c.observed.health { health.failure_tolerance = 0 }, Warning, "The failure tolerance is 0", "Start one more server"),
+        (|c| { c.lose(2, Status::Failed); c.servers[2].healthy = false; if let Some(health) = &mut c.observed.health { health.failure_tolerance = 0 } }, Critical, "Writes fail or are slow: 1 of 3 voters healthy, 2 needed.", "first: s2, s3."),
         (|c| *c = Cluster::of(4), Warning, "4 voters tolerate no more failures than 3.", "on s4: `agent leave -node=s4`"),
         (|c| c.member(1).tags.insert("bootstrap", "1"), Warning, "Server s1 runs with `-bootstrap`, although the cluster has 3 servers.", r#"`retry_join = ["127.0.0.2:8301", "127.0.0.3:8301"]`"#),
         (|c| { c.member(2).tags.insert("release", "0.10.0"); c.member(3).tags.insert("release", "0.9.1"); }, Warning, "0.2.0 or older on s1; 0.9.1 on s3; 0.10.0 on s2.", "Install 0.10.0 on s1, s3,"),
