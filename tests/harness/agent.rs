@@ -364,6 +364,18 @@ impl Agent {
         id.expect("a node ID").to_owned()
     }
 
+    /// Waits until this server has formed or joined a cluster, and says so in its gossip tags. Only then does it refuse a
+    /// join of another cluster.
+    pub fn wait_for_cluster_tag(&self) {
+        eventually(&format!("{} announces its cluster", self.name), || {
+            let reply = self.http().get("/v1/agent/self");
+            let reply = reply.map_err(|error| error.to_string())?;
+            let tags = reply.json()["Member"]["Tags"].clone();
+            let has_tag = tags["cluster"].is_string();
+            has_tag.then_some(()).ok_or_else(|| tags.to_string())
+        });
+    }
+
     /// Waits for the alarm with this key (`KIND.NODE`), and returns its text.
     pub fn wait_for_alarm(&self, key: &str) -> String {
         let what = format!("{} has the alarm {key}", self.name);

@@ -5,7 +5,7 @@ use tests::{Cluster, SERVERS, eventually};
 /// Starts a cluster of one server, whose key `whose` has the server's name.
 fn start_alone(cluster: &mut Cluster, name: &str, flags: &[&str]) {
     cluster[name].start(&[&["-server", "-bootstrap"], flags].concat());
-    cluster[name].wait_for_line("consul: cluster leadership acquired");
+    cluster[name].wait_for_cluster_tag();
     cluster[name].put("/v1/kv/whose", name);
 }
 

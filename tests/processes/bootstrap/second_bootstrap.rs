@@ -12,7 +12,7 @@ fn two_bootstrapped_servers_never_merge_and_the_documented_repair_works() {
     let mut cluster = Cluster::new();
     for name in ["A", "C"] {
         cluster[name].start(&["-server", "-bootstrap"]);
-        cluster[name].wait_for_line("consul: cluster leadership acquired");
+        cluster[name].wait_for_cluster_tag();
         cluster[name].put("/v1/kv/mine", name);
     }
     let refusal = cluster["A"].cli(&["join", &cluster.address("C")]).failure();

@@ -25,7 +25,7 @@ fn a_stray_bootstrap_server_joins_the_cluster() {
         cluster["A"].put("/v1/kv/kept", &number.to_string());
     }
     cluster["C"].start(&["-server", "-bootstrap"]);
-    cluster["C"].wait_for_leader();
+    cluster["C"].wait_for_cluster_tag();
     cluster["C"].cli(&["join", &cluster.address("A")]).failure();
 
     let remedy = wait_for_problem(&cluster, "A", "foreign-cluster", "set-aside -node=C");
@@ -86,7 +86,7 @@ fn a_first_server_that_bootstraps_again_without_its_data_is_found_and_taken_back
     let pause = |cluster: &Cluster, signal| ["B", "C"].map(|name| cluster[name].signal(signal));
     pause(&cluster, Signal::STOP);
     cluster["A"].start(&["-server", "-bootstrap"]);
-    cluster["A"].wait_for_leader();
+    cluster["A"].wait_for_cluster_tag();
     pause(&cluster, Signal::CONT);
 
     wait_for_problem(&cluster, "A", "foreign-cluster", "A has probably formed");

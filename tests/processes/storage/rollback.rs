@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use serde_json::Value;
 use tests::{Cluster, SERVERS, Signal, copy_data, eventually, holds};
 
 /// Saves the data directory of a running server.
@@ -26,9 +27,10 @@ fn cluster_with_late_write(saved: &[&str]) -> Cluster {
         eventually("the members are saved", || {
             let path = cluster[name].data.join("serf/local.snapshot");
             let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
-            (text.matches("\"name\"").count() == 2)
-                .then_some(())
-                .ok_or(text)
+            let saved: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+            let members = saved["members"].as_object();
+            let has_both = members.is_some_and(|members| members.len() == 2);
+            has_both.then_some(()).ok_or(text)
         });
     }
     for name in saved {

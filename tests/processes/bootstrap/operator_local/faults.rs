@@ -200,8 +200,7 @@ fn a_refused_server_of_another_cluster_is_reported_and_the_cluster_stays_ready()
         &cluster.folder.path().join("stranger"),
     );
     foreign.start(&["-server", "-bootstrap"]);
-    foreign.wait_for_line("consul: cluster leadership acquired");
-    foreign.wait_until_up();
+    foreign.wait_for_cluster_tag();
     let path = format!("/v1/agent/join/{}", cluster.block.ip(1));
     let reply = foreign.http().put(&path, "").expect("an answer");
     assert_eq!(reply.status, 500);
