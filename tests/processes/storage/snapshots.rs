@@ -74,30 +74,28 @@ fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     }
     cluster.wait_for_voters(&SERVERS);
     cluster["B"].kill();
-    let leader = &cluster[&*cluster.leader_among(&["A", "C"])];
+    // A follower purges its log right after a snapshot. A leader waits while it tries to send the entries to B.
+    cluster.make_leader("A", &["A", "C"]);
     // Enough for one snapshot, and too few for a second.
     for key in 0..250 {
-        leader.put(&format!("/v1/kv/{key}"), "1");
+        cluster["A"].put(&format!("/v1/kv/{key}"), "1");
     }
-    let path = eventually("the leader has a snapshot", || {
-        let files = fs::read_dir(leader.data.join("raft/snapshots")).expect("a directory");
-        let mut paths = files.flatten().map(|file| file.path());
-        let found = paths.find(|path| path.extension().is_some_and(|end| end == "snap"));
-        found.ok_or("it has none")
+    eventually("C has that snapshot", || {
+        let index = cluster["C"].info("raft", "last_snapshot_index")?;
+        let is_late = index.parse().is_ok_and(|index: u64| index >= 200);
+        is_late.then_some(()).ok_or(index)
     });
-    // The log is purged after the snapshot has been recorded.
-    eventually("the leader knows of it", || {
-        let index = leader.info("raft", "last_snapshot_index")?;
-        (index != "0").then_some(()).ok_or(index)
-    });
-    let mut bytes = fs::read(&path).expect("a readable file");
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 0xff;
-    fs::write(&path, bytes).expect("a writable file");
-    let leader = leader.name.clone();
+    for file in fs::read_dir(cluster["C"].data.join("raft/snapshots")).expect("a directory") {
+        let path = file.expect("an entry").path();
+        let mut bytes = fs::read(&path).expect("a readable file");
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 0xff;
+        fs::write(&path, bytes).expect("a writable file");
+    }
 
+    cluster.make_leader("C", &["A", "C"]);
     cluster["B"].start(&flags);
-    cluster[&*leader].wait_for_line("replacing a snapshot that cannot be read");
+    cluster["C"].wait_for_line("replacing a snapshot that cannot be read");
     cluster.wait_until_equal(&SERVERS);
     assert_eq!(cluster["B"].value("249", "stale").as_deref(), Some("1"));
 }
