@@ -290,10 +290,12 @@ impl OtherServer {
     /// Opens a connection and waits until the other server accepts it.
     ///
     /// The pause after a failure is here, because openraft applies its own only between the requests of an open
-    /// connection.
+    /// connection. Heartbeats may take every attempt, so the wait for one is limited: until replication fails, openraft
+    /// does not purge the entries that it wants to send.
     async fn open(&self, purpose: Purpose) -> RpcResult<Negotiated> {
         let attempt = self.shared.reconnects.start_when_due(|| self.address());
-        let attempt = attempt.await;
+        let attempt = tokio::time::timeout(self.shared.timeout, attempt).await;
+        let attempt = attempt.map_err(|_| refused("other attempts to connect have failed"))?;
         let opened = self.shared.open(self.target, attempt.address(), purpose);
         let opened = opened.await;
         attempt.end(opened.is_ok());

@@ -165,6 +165,27 @@ async fn leader_connects_to_a_dead_server_less_than_ten_times_a_second() {
     }
 }
 
+/// openraft purges no entries that it is sending, and learns only from a failure that it is not.
+#[tokio::test(start_paused = true)]
+async fn every_stream_to_a_dead_server_fails_although_they_share_the_attempts() {
+    let server = peer(Arc::new(FakeNet::new(Server::Down, Duration::ZERO))).server;
+    let node = PeerNode {
+        addr: server.configured,
+        ..PeerNode::default()
+    };
+    let streams = (0..3).map(|_| async {
+        let mut peer = Peer::new(server.shared.clone(), server.target, &node);
+        let started = Instant::now();
+        while started.elapsed() < Duration::from_secs(30) {
+            let option = RPCOption::new(Duration::from_millis(60));
+            let opened = peer.stream_append(stream::empty(), option);
+            let opened = tokio::time::timeout(Duration::from_secs(2), opened).await;
+            assert!(opened.expect("the attempt ends").is_err());
+        }
+    });
+    futures::future::join_all(streams).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn replaced_connection_ends_the_stream_of_appends_without_an_error() {
     let net = Arc::new(FakeNet::new(Server::Admitting, Duration::ZERO));
