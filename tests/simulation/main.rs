@@ -108,13 +108,12 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         "exhausted_descriptors",
         process_faults::exhausted_descriptors,
     ),
+    ("swarm", swarm::swarm),
 ];
 
 /// Scenarios that must fail, so they only run as expected failures or by name.
-const ONLY_BY_NAME: &[(&str, Scenario)] = &[
-    ("excessive_clock_drift", clocks::excessive_clock_drift),
-    ("swarm", swarm::swarm),
-];
+const ONLY_BY_NAME: &[(&str, Scenario)] =
+    &[("excessive_clock_drift", clocks::excessive_clock_drift)];
 
 /// Scenarios that must fail, to show that the checks detect errors.
 const EXPECTED_FAILURES: &[ExpectedFailure] = &[ExpectedFailure {
@@ -221,6 +220,36 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         bug: Some("stale_snapshot_read"),
         message: "is not linearizable",
         seeds: 0..12,
+    },
+    ExpectedFailure {
+        scenario: "swarm",
+        bug: Some("full_queue"),
+        message: "broken: no-writes",
+        seeds: 28..29,
+    },
+    ExpectedFailure {
+        scenario: "swarm",
+        bug: Some("no_roll_call"),
+        message: "without committed entry",
+        seeds: 123..124,
+    },
+    ExpectedFailure {
+        scenario: "swarm",
+        bug: Some("frozen_leader"),
+        message: "broken: false-ready",
+        seeds: 72..73,
+    },
+    ExpectedFailure {
+        scenario: "swarm",
+        bug: Some("empty_state"),
+        message: "broken: empty-answer",
+        seeds: 12..13,
+    },
+    ExpectedFailure {
+        scenario: "swarm",
+        bug: Some("follows_drill"),
+        message: "broken: other-cluster",
+        seeds: 4..5,
     },
 ];
 
