@@ -220,7 +220,7 @@ impl Service {
                 .await
                 .map_err(transport::Error::Lost)?
             {
-                let request = decode_append(frame).map_err(decode_error)?;
+                let mut request = decode_append(frame).map_err(decode_error)?;
                 let (own_term, applied) = {
                     let metrics = metrics.borrow_watched();
                     (
@@ -234,11 +234,14 @@ impl Service {
                 {
                     break;
                 }
-                // A leader knows what is committed only once an entry of its own term is.
                 let term = request.vote.leader_id.term;
+                // openraft takes the commit index even of a request that it refuses, also beyond a log that was rolled back.
+                if term < own_term {
+                    request.leader_commit = None;
+                }
+                // A leader knows what is committed only once an entry of its own term is.
                 if let Some(commit) = request.leader_commit
                     && commit.leader_id.term == term
-                    && term >= own_term
                 {
                     let now = tokio::time::Instant::now();
                     network
