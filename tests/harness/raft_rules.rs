@@ -241,15 +241,21 @@ impl Server {
         let from = if truncated { 0 } else { self.committed + 1 };
         let from = from.max(self.log.purged.map_or(0, |purged| purged.index + 1));
         for index in from..=committed {
-            let Some(entry) = self.log.entry(index) else {
+            let entry = self.log.entry(index);
+            // A snapshot that was accepted counts as committed while it waits for the disk. The log still lacks its
+            // entries, or has those of an earlier term in their place.
+            let is_replaced = |entry: EntryDigest| {
+                let first = cluster.committed.get(&index);
+                first.is_some_and(|first| entry.position.term < first.position.term)
+            };
+            if index > applied && entry.is_none_or(is_replaced) {
+                (self.committed, self.applied) = (self.committed.max(index - 1), applied);
+                return Ok(());
+            }
+            let Some(entry) = entry else {
                 // Index 0 means that nothing is committed.
                 if index == 0 {
                     continue;
-                }
-                // A snapshot that was accepted counts as committed while it waits for the disk.
-                if index > applied {
-                    (self.committed, self.applied) = (self.committed.max(index - 1), applied);
-                    return Ok(());
                 }
                 return Err(format!(
                     "server {} lacks committed entry {index}",
