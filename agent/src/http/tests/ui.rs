@@ -334,10 +334,12 @@ async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leade
     ];
     assert_eq!(shown["Servers"].take(), json!(servers));
     let problems = shown["Problems"].take();
-    assert_eq!(problems[0]["Severity"], "warning");
-    let what = problems[0]["What"].as_str().unwrap();
+    // One of two voters is no quorum.
+    assert_eq!(problems[0]["Severity"], "critical");
+    assert_eq!(problems[1]["Severity"], "warning");
+    let what = problems[1]["What"].as_str().unwrap();
     assert!(what.starts_with("Server s3 is not healthy"), "{what}");
-    assert!(problems[0]["Remedy"].is_string());
+    assert!(problems[1]["Remedy"].is_string());
     let rest = json!({
         "ClusterID": id,
         "Datacenter": "dc1",
