@@ -63,6 +63,9 @@ RUNNER := --config 'target."cfg(all())".runner = "$(TIMED)"'
 # Tests of real processes wait most of the time: more of them run at once than there are cores.
 export RUST_TEST_THREADS ?= 4
 
+# Property tests try the same cases for every change, so that only the change can fail them. `make test-all` tries new ones.
+export PROPTEST_RNG_SEED ?= $(if $(filter test-all,$(MAKECMDGOALS)),$(shell date +%Y%m%d),0)
+
 # The steps share the target directory and the cores.
 .NOTPARALLEL:
 .PHONY: screenshots demo prepare docs test test-all test-local test-kube lint bench compare verify fix soak old-bugs advisories try-advisories workflows \
