@@ -113,7 +113,6 @@ fn number(variable: &str) -> Option<u64> {
 
 /// Runs one seed in this process. It seeds all random numbers of the process.
 fn run_here(scenario: Scenario, seed: u64) -> u64 {
-    mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
     if let Ok(filter) = std::env::var("SIM_LOG") {
         tracing_subscriber::fmt()
             .with_env_filter(filter)
@@ -121,6 +120,8 @@ fn run_here(scenario: Scenario, seed: u64) -> u64 {
             .with_ansi(false)
             .init();
     }
+    // After the logger has drawn its random numbers, so that a run is the same with and without it.
+    mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
     // tokio catches panics of tasks. Here every panic is a failure.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
