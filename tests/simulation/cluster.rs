@@ -189,6 +189,7 @@ impl Cluster {
         host.running.set(false);
         host.runtime.take();
         host.clear_node();
+        host.inspector.take();
         host.disk().crash(keep);
     }
 

@@ -180,11 +180,10 @@ impl Host {
             .config
     }
 
-    /// Drops the node after it has stopped.
+    /// Drops the node after it has stopped. Its inspector stays: its last entries may count for a commit.
     pub(super) fn clear_node(&self) {
         self.shared.borrow().counter.forget(self.number);
         self.node.borrow_mut().take();
-        self.inspector.borrow_mut().take();
     }
 
     /// Runs the software of the host: an agent, and clients that use it.

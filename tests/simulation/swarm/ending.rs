@@ -11,6 +11,7 @@ use futures::future::join_all;
 use serde::Deserialize;
 
 use super::probes::{BASE_KEY, WRITES};
+use super::topology::RECOVERY_TOKEN;
 use super::{Broken, Swarm};
 
 /// Time in which every agent and datacenter follows by itself: a TCP timeout, failure detection in the WAN pool, and
@@ -39,8 +40,15 @@ pub(super) struct Status {
     pub(super) survivor: Option<Survivor>,
 }
 
+/// After a refusal it tries the recovery token, as `agent status` advises.
 pub(super) async fn status(api: Client) -> Result<Status, Error> {
-    api.get_json(diagnosis::PATH).await
+    match api.get_json(diagnosis::PATH).await {
+        Err(Error::Status { status, .. }) if status == 403 => {
+            let api = api.with_token(RECOVERY_TOKEN)?;
+            api.get_json(diagnosis::PATH).await
+        }
+        result => result,
+    }
 }
 
 /// The problems that an agent shows, or why it cannot be asked.
@@ -65,14 +73,22 @@ impl Swarm {
         self.check_kept_writes();
     }
 
-    /// Whether too few voters of the last configuration still have their Raft data.
+    /// Whether too few voters still have their Raft data, of the last leader's configuration, or of that of every server
+    /// that remains: a leader may be gone before it is seen with its last change.
     pub(super) fn has_lost_quorum(&self) -> bool {
         let servers = self.topology.servers().into_iter();
-        let ids: BTreeSet<_> = servers
-            .filter_map(|host| Some(self.cluster.raft(host)?.id))
+        let states: Vec<_> = servers.filter_map(|host| self.cluster.raft(host)).collect();
+        let ids: BTreeSet<_> = states.iter().map(|raft| raft.id).collect();
+        let is_lost = |voters: &BTreeSet<_>| voters.intersection(&ids).count() <= voters.len() / 2;
+        let with_data = states.iter().filter(|raft| !raft.voters.is_empty());
+        let lost: Vec<bool> = with_data
+            .map(|raft| raft.voters.iter().any(is_lost))
             .collect();
-        let mut configurations = self.leader.iter().flat_map(|leader| &leader.voters);
-        configurations.any(|voters| voters.intersection(&ids).count() <= voters.len() / 2)
+        self.leader
+            .iter()
+            .flat_map(|leader| &leader.voters)
+            .any(is_lost)
+            || (!lost.is_empty() && !lost.contains(&false))
     }
 
     fn follow_remedies(&mut self) {

@@ -7,7 +7,7 @@
 //! | a recovery | writes that the survivor does not have |
 //! | a restore | writes after the snapshot |
 //! | all servers are replaced | everything |
-//! | a client follows a restore while none of its servers is alive | writes through that client |
+//! | a client follows a restore while none of its servers is alive | writes through that client, and through empty servers that it leads there |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub(super) struct Losses {
     pub(super) has_copied: bool,
     /// Whether a person may have to repair something else.
     pub(super) needs_person: bool,
-    /// Clients that may have followed a drill.
+    /// Agents that may have followed a drill.
     pub(super) strays: BTreeSet<u8>,
     /// Agents that have left or were wiped: they may join any cluster.
     pub(super) unbound_clients: BTreeSet<u8>,
@@ -183,6 +183,21 @@ impl Swarm {
             if is_drilling && may_follow && self.losses.strays.insert(client) {
                 self.need_person(&format!("n{client} may follow the drill"));
             }
+        }
+        // A server without data joins the cluster of whoever it meets first.
+        if is_drilling && !self.losses.strays.is_empty() {
+            let is_empty = |host: &u8| {
+                self.cluster
+                    .raft(*host)
+                    .is_none_or(|of| of.cluster.is_none())
+            };
+            let empty: Vec<u8> = self
+                .topology
+                .servers()
+                .into_iter()
+                .filter(is_empty)
+                .collect();
+            self.losses.strays.extend(empty);
         }
     }
 }

@@ -90,6 +90,8 @@ impl Swarm {
             self.give_up_other_cluster(asked)
         } else if has("remove `serf/local.snapshot`") || has("set-aside -data-dir") {
             self.discard_membership(named)
+        } else if has("stop the clients and all new servers") && self.has_only_empty_servers() {
+            self.start_over()
         } else if has("Restore a snapshot") && self.snapshot.is_some() && self.losses.is_empty {
             self.restore();
             Ok(true)
@@ -129,11 +131,12 @@ impl Swarm {
         }
     }
 
-    /// The server whose data the person keeps: one that takes writes, or else the most advanced one.
+    /// The server whose data the person keeps: none of a drill, and one that takes writes, or else the most advanced one.
     fn best_server(&self, asked: u8) -> u8 {
         let rank = |host: &u8| {
             let committed = self.cluster.raft(*host).map(|raft| raft.committed);
-            (self.is_ready(*host), committed)
+            let is_stray = self.losses.strays.contains(host);
+            (!is_stray, self.is_ready(*host), committed)
         };
         let servers = self.servers_beside(asked).into_iter();
         servers.max_by_key(rank).unwrap_or(asked)
@@ -169,6 +172,26 @@ impl Swarm {
             self.discard_membership(*host)?;
         }
         Ok(!others.is_empty())
+    }
+
+    fn has_only_empty_servers(&self) -> bool {
+        let mut servers = self.topology.servers().into_iter();
+        servers.all(|host| self.cluster.raft(host).is_some_and(|of| of.committed == 0))
+    }
+
+    /// Forms a new cluster while the clients are stopped, and restores the snapshot.
+    fn start_over(&mut self) -> Outcome {
+        for client in self.topology.clients() {
+            self.service(client).is_disabled = true;
+            self.kill(client);
+        }
+        self.rebuild();
+        self.restore();
+        let _ = self.wait(STOP_TIME_MAX, |swarm| match swarm.is_ready(1) {
+            true => Ok(()),
+            false => Err("no leader".to_owned()),
+        });
+        Ok(true)
     }
 
     /// Stops an agent, and takes from its disk what binds it to a cluster.
@@ -230,6 +253,8 @@ impl Swarm {
         let survivor = survivor.filter(|survivor| survivor.name == name(host));
         let survivor = survivor.ok_or("it is not the survivor")?;
         let committed = self.cluster.raft(host).map_or(0, |raft| raft.committed);
+        // A leader with a slow disk commits entries before it has them itself.
+        let committed = committed.min(survivor.last_index);
         self.accept_fork(committed, &format!("n{host} is recovered"));
         self.cluster.order_recovery(host, &survivor);
         Ok(())

@@ -26,6 +26,9 @@ pub(super) const HOSTS: u8 = 12;
 /// The initial management token, which agents and people use.
 pub(super) const ROOT_TOKEN: &str = "11111111-1111-4111-8111-111111111111";
 
+/// The token that works without servers.
+pub(super) const RECOVERY_TOKEN: &str = "33333333-3333-4333-8333-333333333333";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Topology {
     pub(super) servers: u8,
@@ -118,7 +121,7 @@ impl Topology {
             settings["retry_interval_wan"] = "1s".into();
         }
         if self.acls {
-            let mut tokens = json!({"agent": ROOT_TOKEN});
+            let mut tokens = json!({"agent": ROOT_TOKEN, "agent_recovery": RECOVERY_TOKEN});
             if is_remote(host) {
                 tokens["replication"] = ROOT_TOKEN.into();
             } else if !is_client {
