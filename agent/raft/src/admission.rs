@@ -54,7 +54,7 @@ pub enum Ineligible {
 struct Holder {
     incarnation: Incarnation,
     address: SocketAddr,
-    /// Cancelled when another process takes its place.
+    /// Cancelled when another process takes its place, or its history turns out to differ.
     replaced: CancellationToken,
 }
 
@@ -141,7 +141,13 @@ impl Gate {
             }
             Ok(())
         });
-        merged.inspect_err(|fork| knowledge.record(id, false, *fork))
+        merged.inspect_err(|fork| {
+            knowledge.record(id, false, *fork);
+            // Heartbeats name no entry that differs, and would go on for as long as their connection.
+            if let Some(holder) = knowledge.holders.get_mut(&id) {
+                std::mem::take(&mut holder.replaced).cancel();
+            }
+        })
     }
 
     /// Accepts a recovery that has given up committed entries of which this server has only heard. Returns whether it
@@ -181,6 +187,13 @@ impl Gate {
     pub(super) fn record_own_leadership(&self, term: u64) {
         self.lock().had_leader = Some(Instant::now());
         (self.epochs).change(|epochs| epochs.record_leader(term, self.incarnation));
+    }
+
+    /// For how long this server has been the leader of `term`, with its present configuration.
+    pub(super) fn leadership_time(&self, term: u64) -> Option<Duration> {
+        let since = self.lock().had_leader?;
+        let is_own = self.epochs.lock().leader_of(term) == Some(self.incarnation);
+        is_own.then(|| since.elapsed())
     }
 
     /// Whether a leader's request may reach Raft: it replaces no committed entry, and no later leader is known. Records
@@ -323,5 +336,35 @@ impl Knowledge {
     fn record(&mut self, id: RaftId, is_copy: bool, fork: Fork) {
         let seen = (fork, Instant::now());
         self.divergences.insert((id, is_copy), seen);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::LogStore;
+    use agent_env::MemoryDisk;
+
+    #[tokio::test]
+    async fn connections_of_a_server_end_when_its_history_turns_out_to_differ() {
+        let disk = Arc::new(MemoryDisk::new());
+        let epochs = EpochStore::open(disk.clone(), "/".as_ref(), false).unwrap();
+        let log = LogStore::open(disk, "/wal".as_ref(), Default::default()).unwrap();
+        let (gate, address) = (
+            Gate::new(1, Arc::new(epochs), log.reader()),
+            ([127, 0, 0, 2], 8300).into(),
+        );
+        let committed_by = |leader| {
+            let mut epochs = Epochs::default();
+            epochs.record_leader(2, leader);
+            epochs.record_committed(WireLogId { term: 2, index: 9 });
+            epochs
+        };
+        gate.set_holder(7, address, 70);
+        let connection = gate.holds(7, address, 70).unwrap();
+        assert_eq!(gate.learn(7, &committed_by(1)), Ok(()));
+        assert!(!connection.is_cancelled());
+        assert_eq!(gate.learn(7, &committed_by(70)), Err(Fork::Leaders(2)));
+        assert!(connection.is_cancelled());
     }
 }

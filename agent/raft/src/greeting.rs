@@ -251,12 +251,16 @@ impl Greeter {
         self.network.gate.compare(id, hello);
         self.learn_from_moved(id, hello);
         let metrics = self.metrics.borrow_watched();
-        let is_silent = match quorum(&metrics, &self.network.contacts) {
-            Quorum::At(confirmed) => confirmed.elapsed() > SILENCE_MAX,
-            Quorum::OnlyVoter | Quorum::Missing => false,
-        };
-        let lost_quorum = metrics.state == ServerState::Leader && is_silent;
+        let (leads, term) = (metrics.state == ServerState::Leader, metrics.current_term);
+        let confirmed = quorum(&metrics, &self.network.contacts);
         drop(metrics);
+        let silence = match confirmed {
+            Quorum::At(confirmed) => Some(confirmed.elapsed()),
+            Quorum::OnlyVoter => None,
+            // Its voters went right after the election, or a new configuration needs one that has never responded.
+            Quorum::Missing => self.network.gate.leadership_time(term),
+        };
+        let lost_quorum = leads && silence > Some(SILENCE_MAX);
         Greeting {
             hello: self.network.gate.hello(),
             cannot_reach_you: self.contact(id).has_failed(),

@@ -72,7 +72,7 @@ pub struct Service {
 struct Sender {
     /// `None` for a server of a release without greetings.
     incarnation: Option<u64>,
-    /// Cancelled when another process takes its place.
+    /// Cancelled when another process takes its place, or its history turns out to differ.
     replaced: CancellationToken,
 }
 
