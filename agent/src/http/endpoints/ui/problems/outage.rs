@@ -242,7 +242,18 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
     let expected = alive.iter().find_map(|member| member.tags.get("expect"));
     let has_cluster = |member: &&Member| member.tags.contains_key(CLUSTER);
     let join = "run `agent join` with the address of one of its members, or set `retry_join`";
-    let (what, remedy) = if alive.iter().any(has_cluster) {
+    let has_data = |one: &&Member| status(observed, one.id).is_some_and(|own| own.last_index > 0);
+    let with_data: Vec<&Member> = alive.iter().copied().filter(has_data).collect();
+    let (what, remedy) = if !with_data.is_empty() {
+        (
+            format!(
+                "this agent knows no voters yet. Servers with Raft data: {}",
+                names(&with_data)
+            ),
+            "Wait a few seconds. If this lasts, run `agent status` on one of these servers."
+                .to_owned(),
+        )
+    } else if alive.iter().any(has_cluster) {
         (
             format!("this agent gets no answer from the servers {}", names(&alive)),
             "Wait a few seconds. If this lasts, allow TCP to their server port (8300 by default), and check the TLS settings in the log of this agent.".to_owned(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::super::cluster::{last_contact, member};
+use super::super::cluster::{last_contact, member, quorum};
 use super::{force_leave, leave, list};
 use crate::leader::autopilot::{ClusterHealth, ServerHealth};
 use crate::node::ClusterObservations;
@@ -153,7 +153,7 @@ impl Cluster<'_> {
         let voters = self.voters();
         let works =
             |server: &&ServerHealth| server.voter && (server.healthy || lacks_only_gossip(server));
-        let (working, quorum) = (self.servers.iter().filter(works).count(), voters / 2 + 1);
+        let (working, quorum) = (self.servers.iter().filter(works).count(), quorum(voters));
         let (severity, what) = if working < quorum {
             let what = format!(
                 "Writes fail or are slow: {working} of {voters} voters healthy, {quorum} needed."

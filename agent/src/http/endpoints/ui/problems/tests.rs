@@ -130,6 +130,14 @@ impl Cluster {
 }
 
 #[test]
+fn server_without_data_refers_to_those_that_have_some() {
+    let mut cluster = Cluster::with_survivors([(0, 0), (2, 900), (0, 0)]);
+    cluster.servers.clear();
+    let what = &cluster.problems()[0].what;
+    assert!(what.ends_with("Servers with Raft data: s2."), "{what}");
+}
+
+#[test]
 fn healthy_clusters_have_no_problems() {
     for count in [1, 3, 5] {
         assert_eq!(Cluster::of(count).problems(), [], "{count} servers");
