@@ -9,18 +9,24 @@ use tests::{Agent, Cluster, Http, Load, SERVERS, eventually};
 /// Settings for a snapshot after a few writes, with a short log behind it.
 const FREQUENT_SNAPSHOTS: &str = r#"{"raft_snapshot_threshold": 200, "raft_trailing_logs": 10}"#;
 
-#[test]
-fn a_follower_that_missed_purged_entries_catches_up_with_a_snapshot() {
+/// Also returns the path of the servers' configuration file.
+fn cluster_with_frequent_snapshots() -> (Cluster, String) {
     let mut cluster = Cluster::formed();
     let config = cluster.path("snapshots.json");
     fs::write(&config, FREQUENT_SNAPSHOTS).expect("a writable folder");
     let config = config.display().to_string();
-    let flags = ["-server", "-config-file", &config];
     for name in SERVERS {
         cluster[name].kill();
-        cluster[name].start(&flags);
+        cluster[name].start(&["-server", "-config-file", &config]);
     }
     cluster.wait_for_voters(&SERVERS);
+    (cluster, config)
+}
+
+#[test]
+fn a_follower_that_missed_purged_entries_catches_up_with_a_snapshot() {
+    let (mut cluster, config) = cluster_with_frequent_snapshots();
+    let flags = ["-server", "-config-file", &config];
     cluster["B"].kill();
     let load = Load::start(&cluster.http_clients(&["A", "C"]), 8, "w");
     let stopped_at = cluster["A"]
@@ -63,16 +69,8 @@ fn a_follower_that_missed_purged_entries_catches_up_with_a_snapshot() {
 
 #[test]
 fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
-    let mut cluster = Cluster::formed();
-    let config = cluster.path("snapshots.json");
-    fs::write(&config, FREQUENT_SNAPSHOTS).expect("a writable folder");
-    let config = config.display().to_string();
+    let (mut cluster, config) = cluster_with_frequent_snapshots();
     let flags = ["-server", "-config-file", &config];
-    for name in SERVERS {
-        cluster[name].kill();
-        cluster[name].start(&flags);
-    }
-    cluster.wait_for_voters(&SERVERS);
     cluster["B"].kill();
     // A follower purges its log right after a snapshot. A leader waits while it tries to send the entries to B.
     cluster.make_leader("A", &["A", "C"]);
@@ -197,16 +195,8 @@ fn bytes_read(server: &Agent) -> u64 {
 /// Compares the contents of a snapshot key by key. The cost of a restart must not depend on the number of past writes.
 #[test]
 fn a_large_state_survives_a_snapshot_and_a_restart_reads_only_the_snapshot_and_the_log() {
-    let mut cluster = Cluster::formed();
-    let config = cluster.path("snapshots.json");
-    fs::write(&config, FREQUENT_SNAPSHOTS).expect("a writable folder");
-    let config = config.display().to_string();
+    let (mut cluster, config) = cluster_with_frequent_snapshots();
     let flags = ["-server", "-config-file", &config];
-    for name in SERVERS {
-        cluster[name].kill();
-        cluster[name].start(&flags);
-    }
-    cluster.wait_for_voters(&SERVERS);
     cluster["B"].kill();
     let leader = cluster.leader_among(&["A", "C"]);
     let stopped_at = index(&cluster[&leader], "last_log_index");
