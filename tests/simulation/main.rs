@@ -45,6 +45,7 @@ mod copies;
 mod datacenters;
 mod history;
 mod host_clock;
+mod leaves;
 mod lock_holders;
 mod net;
 mod other_clusters;
@@ -77,6 +78,8 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ),
     ("network_outage", scenarios::network_outage),
     ("lost_log", scenarios::lost_log),
+    ("all_servers_leave", leaves::all_servers_leave),
+    ("leave_after_crash", leaves::leave_after_crash),
     (
         "second_bootstrap_server",
         scenarios::second_bootstrap_server,

@@ -15,7 +15,7 @@ use super::types::LogId;
 use super::{PeerNode, RaftId, TypeConfig};
 
 /// Longest silence of a voter that counts as responding: several heartbeats.
-const SUCCESSOR_SILENCE_MAX: Duration = Duration::from_millis(500);
+const RESPONSE_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// The Raft role of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -221,13 +221,21 @@ impl Status {
         self.matched.get(&id) >= Some(&index) && !self.lacking_space.contains(&id)
     }
 
+    fn responds(&self, id: RaftId) -> bool {
+        let silence = self.contacts.get(&id);
+        silence.is_some_and(|silence| *silence <= RESPONSE_AGE_MAX)
+    }
+
+    /// On the leader: the other voters that have not responded to its last heartbeats.
+    pub fn silent_voters(&self) -> BTreeSet<RaftId> {
+        let others = self.voters.iter().copied().filter(|id| *id != self.id);
+        others.filter(|id| !self.responds(*id)).collect()
+    }
+
     /// On the leader: whether a majority of the voters could continue without it.
     pub(super) fn has_quorum_of_successors(&self) -> bool {
-        let can_continue = |id: &RaftId| {
-            let silence = self.contacts.get(id);
-            silence.is_some_and(|silence| *silence <= SUCCESSOR_SILENCE_MAX)
-                && self.has_entries_and_space(*id, self.commit_index)
-        };
+        let can_continue =
+            |id: &RaftId| self.responds(*id) && self.has_entries_and_space(*id, self.commit_index);
         self.successors().into_iter().filter(can_continue).count() > self.voters.len() / 2
     }
 

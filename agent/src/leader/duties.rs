@@ -308,11 +308,15 @@ impl Duties {
                 }
             }
             let next_time = state.next_time();
+            let is_leaving = |member: &Arc<Member>| member.status == agent_gossip::Status::Leaving;
+            let awaits_response = !now.is_settled()
+                || (!now.silent_voters().is_empty()
+                    && self.gossip.members().iter().any(is_leaving));
             tokio::select! {
                 _ = members.changed() => {}
                 alive = status.roles_changed() => if !alive { return },
-                // Log progress matters only while a server catches up.
-                alive = progress.changed(), if !now.is_settled() => if !alive { return },
+                // Log progress matters only while a server catches up, or a removal waits for a voter.
+                alive = progress.changed(), if awaits_response => if !alive { return },
                 () = state.server_change.finished() => {}
                 () = tokio::time::sleep_until(next_time) => {}
             }
@@ -368,6 +372,7 @@ impl Duties {
             joint: status.joint,
             last_index: status.last_index,
             matched: &status.matched,
+            silent: &status.silent_voters(),
             unstable: &none,
             paused: &paused,
         };

@@ -54,6 +54,8 @@ pub struct View<'a> {
     pub last_index: u64,
     /// Last log index that each other server is known to have; missing until it has answered.
     pub matched: &'a BTreeMap<RaftId, u64>,
+    /// Voters that do not respond to the leader. Gossip takes seconds to notice a failure.
+    pub silent: &'a BTreeSet<RaftId>,
     /// Learners that have not been healthy for long enough to become voters.
     pub unstable: &'a BTreeSet<RaftId>,
     /// Servers whose last change was refused. They wait for the next attempt, and the others do not wait for them.
@@ -233,7 +235,7 @@ fn replaces(
 }
 
 /// Whether the removal of `id` can be committed and leaves a working cluster: a majority of the remaining voters must
-/// be alive. A removal that cannot be committed would block all later changes.
+/// be alive and respond. A removal that cannot be committed would block all later changes.
 fn keeps_quorum(view: &View<'_>, servers: &[Server<'_>], id: RaftId) -> bool {
     if !view.voters.contains(&id) {
         return true;
@@ -246,7 +248,7 @@ fn keeps_quorum(view: &View<'_>, servers: &[Server<'_>], id: RaftId) -> bool {
         .collect();
     let alive = remaining
         .iter()
-        .filter(|voter| is_alive(view, servers, **voter))
+        .filter(|voter| is_alive(view, servers, **voter) && !view.silent.contains(voter))
         .count();
     !remaining.is_empty() && alive > remaining.len() / 2
 }

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
+use super::formation::peer_of;
 use super::{Error, Node, Phase, Server};
 use crate::rpc::{Answer, Request, Response};
+use agent_gossip::Status;
 
 /// Timeout for a leaving server to be removed from the Raft configuration. Consul's value.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,11 +83,16 @@ impl Node {
         }
     }
 
-    /// Transfers leadership to another voter, the most up-to-date one first.
+    /// Transfers leadership to another voter, the most up-to-date one first. Not to one that is leaving, which would hand it
+    /// back, so that neither is removed.
     async fn transfer_leadership(&self, server: &Server) {
         let deadline = Instant::now() + LEAVE_TIMEOUT;
         while Instant::now() < deadline {
-            let successors = server.consensus.status().successors();
+            let members = self.members();
+            let leaving = members.iter().filter(|one| one.status == Status::Leaving);
+            let leaving: Vec<_> = leaving.filter_map(|one| Some(peer_of(one)?.0)).collect();
+            let mut successors = server.consensus.status().successors();
+            successors.retain(|id| !leaving.contains(id));
             if successors.is_empty() {
                 return;
             }

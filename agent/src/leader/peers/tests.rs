@@ -15,6 +15,7 @@ struct Cluster {
     peers: BTreeMap<RaftId, PeerNode>,
     voters: BTreeSet<RaftId>,
     matched: BTreeMap<RaftId, u64>,
+    silent: BTreeSet<RaftId>,
     unstable: BTreeSet<RaftId>,
     paused: BTreeSet<RaftId>,
     joint: bool,
@@ -28,6 +29,7 @@ impl Cluster {
             peers: BTreeMap::new(),
             voters: BTreeSet::new(),
             matched: BTreeMap::new(),
+            silent: BTreeSet::new(),
             unstable: BTreeSet::new(),
             paused: BTreeSet::new(),
             joint: false,
@@ -80,6 +82,7 @@ impl Cluster {
             joint: self.joint,
             last_index: 1000,
             matched: &self.matched,
+            silent: &self.silent,
             unstable: &self.unstable,
             paused: &self.paused,
         }
@@ -101,6 +104,15 @@ fn node(n: u64) -> PeerNode {
 #[test]
 fn nothing_changes_when_the_raft_configuration_matches_gossip() {
     assert_eq!(Cluster::of(3).next(), None);
+}
+
+#[test]
+fn a_leaving_voter_stays_while_one_that_the_others_need_does_not_respond() {
+    let mut cluster = Cluster::of(3);
+    cluster.status(2, Status::Leaving).silent.insert(3);
+    assert_eq!(cluster.next(), None);
+    cluster.silent.clear();
+    assert!(matches!(cluster.next(), Some(Change::Remove { id: 2, .. })));
 }
 
 #[test]

@@ -328,6 +328,7 @@ mod tests {
             joint: false,
             last_index: 1,
             matched: &matched,
+            silent: &unstable,
             unstable: &unstable,
             paused: &unstable,
         };

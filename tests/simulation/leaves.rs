@@ -1,0 +1,59 @@
+//! Graceful leaves that overlap with each other, or with a failure.
+
+use std::time::Duration;
+
+use agent_env::Keep;
+
+use crate::cluster::Cluster;
+use crate::scenarios::{SERVERS, formed_with_client, seconds};
+
+/// All servers leave at once. One of them removes the others, and leads alone when it returns.
+pub(crate) fn all_servers_leave(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    for server in SERVERS {
+        cluster.leave(server);
+        cluster.run_up_to(Duration::from_millis(50));
+    }
+    wait_for_exit(&mut cluster, &SERVERS);
+    let is_only_voter = |server: &u8| {
+        let raft = cluster.raft(*server);
+        raft.is_some_and(|raft| raft.voters == [[raft.id].into()])
+    };
+    let last = SERVERS.into_iter().find(is_only_voter);
+    let last = last.expect("one server is the only voter");
+    cluster.restart(last);
+    cluster.wait_for_writes(last);
+    for server in SERVERS.into_iter().filter(|server| *server != last) {
+        cluster.restart(server);
+    }
+    cluster.wait_for_voters(&SERVERS);
+    cluster.finish(&SERVERS)
+}
+
+/// A server leaves after another one has crashed, and before gossip has noticed. It stays a voter, so its return
+/// restores the quorum.
+pub(crate) fn leave_after_crash(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    let (_, others) = cluster.choose(1, &SERVERS);
+    let (crashed, leaving) = (others[0], others[1]);
+    cluster.crash(crashed, Keep::Everything);
+    cluster.run(seconds(1));
+    cluster.leave(leaving);
+    wait_for_exit(&mut cluster, &[leaving]);
+    cluster.restart(leaving);
+    cluster.wait_for_writes(leaving);
+    cluster.restart(crashed);
+    cluster.wait_for_voters(&SERVERS);
+    cluster.finish(&SERVERS)
+}
+
+fn wait_for_exit(cluster: &mut Cluster, servers: &[u8]) {
+    cluster.wait_until_within(
+        seconds(20),
+        "the servers have left",
+        |cluster| match servers.iter().find(|server| cluster.has_process(**server)) {
+            Some(server) => Err(format!("n{server} runs")),
+            None => Ok(()),
+        },
+    );
+}
