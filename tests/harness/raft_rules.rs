@@ -315,12 +315,20 @@ impl Server {
             return None;
         }
         let purged = self.log.purged.filter(|purged| purged.index == index);
+        // It may have changed its configuration after it counted the votes.
+        let (now, before) = (&observation.state.voters, &self.voters);
+        let mut configs = vec![now.clone(), before.clone()];
+        // Between two joint configurations lies one set of voters, which a lone leader passes at once.
+        if let ([_, finished], [begun, _]) = (&before[..], &now[..])
+            && finished == begun
+        {
+            configs.push(vec![finished.clone()]);
+        }
         Some(CommitClaim {
             cluster: id,
             leader: observation.id,
             entry: purged.or_else(|| Some(self.log.entry(index)?.position))?,
-            // It may have changed its configuration after it counted the votes.
-            configs: vec![observation.state.voters.clone(), self.voters.clone()],
+            configs,
         })
     }
 }
