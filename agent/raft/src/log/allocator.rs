@@ -9,8 +9,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -62,6 +62,8 @@ pub(super) struct SegmentAllocator {
     segment_bytes: u64,
     spares: Arc<Spares>,
     preparing: Option<JoinHandle<io::Result<()>>>,
+    /// Disconnected once the preparation has its space, or has reported that there is none.
+    reserving: Option<mpsc::Receiver<()>>,
     /// Whether the allocation failed for another reason than a shortage. It is then repeated only when the file is
     /// needed.
     gave_up: bool,
@@ -90,6 +92,7 @@ impl SegmentAllocator {
             segment_bytes,
             spares,
             preparing: None,
+            reserving: None,
             gave_up: false,
             has_unsynced_name: false,
             created: None,
@@ -113,7 +116,10 @@ impl SegmentAllocator {
         if !needed || !self.disk.wants_threads() {
             return;
         }
+        let (sender, receiver) = mpsc::channel();
+        self.reserving = Some(receiver);
         let preparation = Preparation {
+            reserving: Some(sender),
             disk: self.disk.clone(),
             temporary: self.preparing_path(),
             spare: spares::prepared(&self.folder),
@@ -130,6 +136,14 @@ impl SegmentAllocator {
                 self.gave_up = true;
                 tracing::warn!(target: "raft", %error, "cannot prepare a log segment");
             }
+        }
+    }
+
+    /// Blocks until the file that is being prepared has its space, or the shortage is reported.
+    pub(super) fn wait_for_reservation(&mut self) {
+        if let Some(reserving) = self.reserving.take() {
+            // Nothing is ever sent.
+            let _ = reserving.recv();
         }
     }
 
@@ -274,6 +288,7 @@ impl Drop for SegmentAllocator {
 
 /// Creates the spare file in a thread.
 struct Preparation {
+    reserving: Option<mpsc::Sender<()>>,
     disk: Arc<dyn Disk>,
     temporary: PathBuf,
     spare: PathBuf,
@@ -284,7 +299,7 @@ struct Preparation {
 }
 
 impl Preparation {
-    fn run(self) -> io::Result<()> {
+    fn run(mut self) -> io::Result<()> {
         loop {
             let result = self.attempt();
             let lacking = result.as_ref().err().and_then(|error| {
@@ -298,6 +313,7 @@ impl Preparation {
             // The incomplete file would take up the last free space. Without inodes or descriptors there is none.
             let _ = self.disk.remove_file(&self.temporary);
             self.space.set_next(lacking);
+            self.reserving = None;
             if self.stop.load(Ordering::Relaxed) {
                 return Err(io::ErrorKind::Interrupted.into());
             }
@@ -305,10 +321,11 @@ impl Preparation {
         }
     }
 
-    fn attempt(&self) -> io::Result<()> {
+    fn attempt(&mut self) -> io::Result<()> {
         let file = self.disk.create(&self.temporary)?;
         // Fails at once if the disk is full.
         file.reserve(self.bytes)?;
+        self.reserving = None;
         // A file system that cannot reserve space leaves the file empty.
         if self.allocation == Allocation::Filled || file.len()? < self.bytes {
             fill(&*file, self.bytes, &self.stop)?;
@@ -382,6 +399,7 @@ mod tests {
         ] {
             let disk = MemoryDisk::new();
             let preparation = Preparation {
+                reserving: None,
                 disk: Arc::new(disk.clone()),
                 temporary: PathBuf::from("/preparing.tmp"),
                 spare: PathBuf::from("/spare"),

@@ -183,6 +183,10 @@ impl Writer {
                 let allocation = Allocation::after(self.segment_batches, self.segment_batch_bytes);
                 self.allocator.prepare(allocation);
             }
+            // On a full disk, the rest of the segment is needed for the record of the purge that makes room.
+            if self.end > self.limit / 4 * 3 {
+                self.allocator.wait_for_reservation();
+            }
         }
     }
 

@@ -21,6 +21,7 @@ pub(crate) const ENOSPC: i32 = 28;
 #[derive(Clone)]
 pub(crate) struct FailingDisk {
     pub(crate) memory: MemoryDisk,
+    pub(crate) wants_threads: bool,
     failing: Arc<Mutex<Option<(&'static str, i32)>>>,
 }
 
@@ -28,6 +29,7 @@ impl FailingDisk {
     pub(crate) fn new() -> Self {
         Self {
             memory: MemoryDisk::new(),
+            wants_threads: false,
             failing: Arc::default(),
         }
     }
@@ -85,7 +87,7 @@ impl Disk for FailingDisk {
     }
 
     fn wants_threads(&self) -> bool {
-        false
+        self.wants_threads
     }
 }
 

@@ -52,6 +52,27 @@ async fn a_new_segment_waits_for_descriptors_and_inodes() {
     }
 }
 
+#[tokio::test]
+async fn a_full_disk_is_reported_before_the_segment_is_used_up() {
+    // Writes race with the thread that prepares the next segment.
+    for _ in 0..5 {
+        let mut disk = FailingDisk::new();
+        disk.wants_threads = true;
+        let mut store =
+            LogStore::open(Arc::new(disk.clone()), Path::new(FOLDER), options(4096)).unwrap();
+        disk.fail("create", ENOSPC);
+        let (mut space, mut index) = (store.disk_space(), 0);
+        while space.borrow().lacking().is_none() {
+            tokio::select! {
+                appended = append(&mut store, entries(index..index + 1)) => appended.unwrap(),
+                _ = space.wait_for(DiskSpace::is_blocked) => panic!("entry {index} has no room"),
+            }
+            index += 1;
+        }
+        assert!(!space.borrow().is_blocked());
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn purged_segments_are_recycled_after_a_shortage() {
     for (operation, errno) in [("sync_dir", EMFILE), ("rename", ENOSPC)] {
