@@ -7,7 +7,7 @@
 #               LONG_ROUNDS=10 of a minute), old bugs put back
 # make soak SEED=N  runs the simulated clusters of one seed again
 # make old-bugs    a part of it: puts old bugs back and checks that the simulation finds them
-# make bench    measures this project beside etcd, and writes the table into docs/benchmarks.md; CONSUL=PATH also beside that
+# make bench    measures this project beside etcd, and writes the table into docs/reference/benchmarks.md; CONSUL=PATH also beside that
 #               program of Consul; BENCH=cluster, core, million, dns, catalog or secure prints one part, and BENCH=large,
 #               production, mesh, agents or kube those that have a table of their own; CONSUL_NOTE=TEXT says beside the
 #               figures how that Consul differs from a release
@@ -34,8 +34,8 @@ KUBE_NODES ?= 1
 DEMO_DIR ?= target/demo
 # From the list that kustomize reads, so that `make fix` also writes those of new resources.
 CRDS := $(addprefix crds/,$(shell sed -n 's/^  - //p' crds/kustomization.yaml))
-CRD_REFERENCE := docs/crd-reference.md
-KEY_REFERENCE := docs/configuration-keys.md
+CRD_REFERENCE := docs/reference/crd-reference.md
+KEY_REFERENCE := docs/reference/configuration-keys.md
 MANIFEST := deploy/install.yaml
 # The machines for which a release has programs, as Debian calls them.
 ARCHITECTURES ?= amd64 arm64

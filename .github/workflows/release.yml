@@ -1,5 +1,5 @@
 # Publishes a release when a tag such as v1.2.3 is pushed: images, chart and files, all with their provenance. How to make one:
-# docs/releases.md.
+# docs/reference/releases.md.
 name: release
 on:
   push:

@@ -147,7 +147,7 @@ pub struct Config {
     pub enable_central_service_config: bool,
     /// Whether keys may have names that Consul refuses since 1.22. Default true.
     ///
-    /// Consul's default is false. Here keys that programs have written before stay usable (`docs/configuration.md`).
+    /// Consul's default is false. Here keys that programs have written before stay usable (`docs/operate/configuration.md`).
     pub disable_kv_key_validation: bool,
     /// Whether remote commands (`exec`) are disabled. If they are enabled, everybody who may write keys and fire events
     /// can run any command here. Default true.
@@ -160,7 +160,7 @@ pub struct Config {
     /// Whether SIGINT stops the agent without a graceful leave. Applies live. Default false.
     ///
     /// Consul's default is true on servers. Here SIGINT triggers a graceful leave on servers too
-    /// (`docs/configuration.md`).
+    /// (`docs/operate/configuration.md`).
     pub skip_leave_on_interrupt: bool,
     /// How long a leaving server continues to answer requests of other nodes. Key `performance.leave_drain_time`.
     /// Default 5s.
@@ -395,7 +395,7 @@ pub struct Autopilot {
     pub min_quorum: u32,
     /// How long a new server must be healthy before it becomes a voter. Default 0s.
     ///
-    /// Consul's default is 10s. Here a server votes as soon as it has caught up and is alive (`docs/configuration.md`).
+    /// Consul's default is 10s. Here a server votes as soon as it has caught up and is alive (`docs/operate/configuration.md`).
     pub server_stabilization_time: Duration,
 }
 

@@ -1,7 +1,7 @@
 //! The node of this project: consensus, gossip, state, HTTP API and command line.
 //!
 //! One process is either a *server*, which takes part in Raft and holds the state, or a *client*, which only
-//! gossips and forwards. The modules are in reading order; `docs/architecture.md` draws them.
+//! gossips and forwards. The modules are in reading order; `docs/internals/architecture.md` draws them.
 
 // From the command line to a running agent.
 pub mod cli;

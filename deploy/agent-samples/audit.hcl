@@ -1,4 +1,4 @@
-# Records every request to the HTTP API, and keeps up to 15 rotated files. See docs/audit-log.md.
+# Records every request to the HTTP API, and keeps up to 15 rotated files. See docs/operate/audit-log.md.
 audit {
   enabled = true
 

@@ -1,4 +1,4 @@
-# Joins the servers that the cloud lists. Keep the line of your cloud. See docs/cloud-auto-join.md.
+# Joins the servers that the cloud lists. Keep the line of your cloud. See docs/operate/cloud-auto-join.md.
 retry_join = [
   "provider=aws tag_key=consul-role tag_value=server",
   "provider=gce tag_value=consul-server zone_pattern=europe-west1-.*",

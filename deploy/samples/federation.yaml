@@ -8,7 +8,7 @@ metadata:
 spec:
   datacenter: east
   resources:
-    # For up to 10,000 service instances: docs/sizing.md.
+    # For up to 10,000 service instances: docs/operate/sizing.md.
     requests: {cpu: 100m, memory: 256Mi}
   externalAccess: {type: LoadBalancer, agents: false}
   federation:
@@ -21,7 +21,7 @@ metadata:
 spec:
   datacenter: west
   resources:
-    # For up to 10,000 service instances: docs/sizing.md.
+    # For up to 10,000 service instances: docs/operate/sizing.md.
     requests: {cpu: 100m, memory: 256Mi}
   externalAccess: {type: LoadBalancer, agents: false}
   federation:

@@ -6,7 +6,7 @@ metadata:
 spec:
   servers: 5
   resources:
-    # For up to 10,000 service instances: docs/sizing.md.
+    # For up to 10,000 service instances: docs/operate/sizing.md.
     requests: {cpu: 100m, memory: 256Mi}
   config:
     autopilot:

@@ -6,5 +6,5 @@ metadata:
 spec:
   servers: 1
   resources:
-    # For up to 10,000 service instances: docs/sizing.md.
+    # For up to 10,000 service instances: docs/operate/sizing.md.
     requests: {cpu: 100m, memory: 256Mi}

@@ -7,7 +7,7 @@ spec:
   servers: 3
   clients: 2
   resources:
-    # For up to 10,000 service instances: docs/sizing.md.
+    # For up to 10,000 service instances: docs/operate/sizing.md.
     requests: {cpu: 100m, memory: 256Mi}
   clientPods:
     resources:

@@ -7,7 +7,7 @@ metadata:
 spec:
   servers: 3
   resources:
-    # For up to 10,000 service instances: docs/sizing.md.
+    # For up to 10,000 service instances: docs/operate/sizing.md.
     requests: {cpu: 100m, memory: 256Mi}
   externalAccess:
     type: HostPort    # or LoadBalancer, for a Service for each server

@@ -1,4 +1,4 @@
-//! The sections of `docs/benchmarks.md` that this program writes: a sentence about programs and machine, and the table.
+//! The sections of `docs/reference/benchmarks.md` that this program writes: a sentence about programs and machine, and the table.
 
 use std::fs;
 use std::time::Duration;
@@ -6,7 +6,10 @@ use std::time::Duration;
 use crate::cores;
 
 /// The page, from the root of the workspace.
-pub(crate) const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/benchmarks.md");
+pub(crate) const PAGE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../docs/reference/benchmarks.md"
+);
 
 /// The chart that the page shows.
 pub(crate) const CHART: &str =

@@ -88,7 +88,7 @@ fn page() -> String {
     let mut page = String::from(
         "# Compatibility with Consul, community edition\n\n\
          This page is generated from tables that tests compare with running agents. To change it, see \
-         [contributing](contributing.md#common-changes).\n\n\
+         [contributing](../contributing.md#common-changes).\n\n\
          | status | meaning |\n| --- | --- |\n\
          | same | answers like Consul, as far as the clients below and the tests look |\n\
          | differs | answers, with the difference in the note |\n\
@@ -101,7 +101,7 @@ fn page() -> String {
         let _ = writeln!(page, "- *{name}*: {what}");
     }
     page.push_str("\nDNS is tested with `dig` and `dnsperf`. The Go modules and `py-consul` also pass their own test suites, with \
-         [these exceptions](internals/client-suites.md).\n\n## In general\n");
+         [these exceptions](../internals/client-suites.md).\n\n## In general\n");
     for line in http::GENERAL {
         let _ = writeln!(page, "- {line}");
     }
@@ -144,7 +144,7 @@ fn label(status: Status) -> &'static str {
 fn the_page_matches_the_tables() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     for (name, page) in [
-        ("compatibility.md", page()),
+        ("reference/compatibility.md", page()),
         ("internals/client-suites.md", suite::page()),
     ] {
         let path = docs.join(name);

@@ -26,7 +26,7 @@ fn requests() -> Vec<Request> {
 
 #[test]
 fn every_endpoint_that_consul_has_is_asked() {
-    let page = page("compatibility.md");
+    let page = page("reference/compatibility.md");
     let requests = requests();
     let asked: BTreeSet<_> = requests
         .iter()
@@ -57,7 +57,7 @@ fn every_key_that_has_an_effect_is_validated() {
         .filter(|request| request.method == "VALIDATE")
         .filter_map(|request| serde_json::from_str(&request.body).ok())
         .collect();
-    let page = page("configuration-keys.md");
+    let page = page("reference/configuration-keys.md");
     let rows = page.lines().filter_map(|line| {
         let (key, effect) = line.strip_prefix("| `")?.split_once("` | ")?;
         let is_used = effect.starts_with("used") || effect.starts_with("deprecated");
@@ -91,7 +91,7 @@ fn every_key_that_has_an_effect_is_validated() {
 
 #[test]
 fn known_differences_are_on_the_compatibility_page() {
-    let page = page("compatibility.md");
+    let page = page("reference/compatibility.md");
     let mut known: Vec<Known> = known_everywhere().expect("a valid table");
     let groups = groups().expect("valid tables").into_iter();
     let groups = groups.map(|(_, group)| group).chain([random::group(1)]);

@@ -69,7 +69,7 @@ fn get(cluster: &Cluster, path: &str) -> String {
 
 #[test]
 fn every_exported_metric_is_documented() {
-    let page = read("metrics.md");
+    let page = read("reference/metrics.md");
     let documented: BTreeSet<String> = documented_metrics(&page)
         .iter()
         .map(|name| format!("consul_{}", name.replace(['.', '-'], "_")))
@@ -90,13 +90,16 @@ fn every_exported_metric_is_documented() {
     assert!(exported.contains(&"consul_raft_term"), "{text}");
     let mut missing = exported;
     missing.retain(|name| !documented.contains(*name));
-    assert!(missing.is_empty(), "docs/metrics.md lacks {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "docs/reference/metrics.md lacks {missing:?}"
+    );
 }
 
 /// Covers the metrics that appear only after a rare event.
 #[test]
 fn documented_metrics_are_those_of_the_source() {
-    let page = read("metrics.md");
+    let page = read("reference/metrics.md");
     let documented = documented_metrics(&page);
     let source = source(&Path::new(ROOT).join("agent/src")).replace("metrics().", "metrics.");
     let recorded = ["count", "add", "counter", "gauge", "sample", "timer"].map(|method| {
@@ -108,7 +111,10 @@ fn documented_metrics_are_those_of_the_source() {
     let mut missing = recorded.concat();
     assert!(missing.contains(&"client.rpc.exceeded"), "{missing:?}");
     missing.retain(|name| !documented.contains(name));
-    assert!(missing.is_empty(), "docs/metrics.md lacks {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "docs/reference/metrics.md lacks {missing:?}"
+    );
 
     for name in documented {
         // The counters of lookups get these endings at run time.
@@ -116,7 +122,7 @@ fn documented_metrics_are_those_of_the_source() {
         let literal = family.or(name.strip_suffix(".query-tags")).unwrap_or(name);
         assert!(
             source.contains(&format!("\"{literal}\"")),
-            "docs/metrics.md has consul.{name}, which the agent does not record"
+            "docs/reference/metrics.md has consul.{name}, which the agent does not record"
         );
     }
 }
@@ -124,19 +130,25 @@ fn documented_metrics_are_those_of_the_source() {
 /// A test of `tests/clients` keeps the compatibility page equal to the agent's routes.
 #[test]
 fn every_endpoint_that_consul_lacks_is_documented() {
-    let (compatibility, page) = (read("compatibility.md"), read("endpoints.md"));
+    let (compatibility, page) = (
+        read("reference/compatibility.md"),
+        read("reference/endpoints.md"),
+    );
     let ours = rows(&compatibility).filter(|row| row.get(1) == Some(&"ours"));
     let ours = ours.flat_map(|row| code(row[0]));
     let ours: BTreeSet<&str> = ours.filter(|name| name.contains(" /")).collect();
     let (index, _) = page.split_once("\n## ").expect("sections");
     let documented: BTreeSet<&str> = rows(index).flat_map(|row| code(row[0])).collect();
     assert!(ours.contains("GET /v1/agent/ready"), "{ours:?}");
-    assert_eq!(documented, ours, "the first table of docs/endpoints.md");
+    assert_eq!(
+        documented, ours,
+        "the first table of docs/reference/endpoints.md"
+    );
 }
 
 #[test]
 fn documented_filter_fields_are_those_of_the_schemas() {
-    let page = read("filters.md");
+    let page = read("reference/filters.md");
     for (entry, schema) in [
         ("node", schema::NODE),
         ("service", schema::NODE_SERVICE),
@@ -153,7 +165,7 @@ fn documented_filter_fields_are_those_of_the_schemas() {
         let fields: BTreeSet<&str> = fields.iter().map(|(name, _)| *name).collect();
         let row = rows(&page).find(|row| row[0] == entry).expect(entry);
         let documented: BTreeSet<&str> = code(row[2]).collect();
-        assert_eq!(documented, fields, "docs/filters.md: {entry}");
+        assert_eq!(documented, fields, "docs/reference/filters.md: {entry}");
     }
 }
 
@@ -182,7 +194,7 @@ fn filter_examples_select_what_the_page_says() {
         let all = select("");
         (all == "web-1, web-2").then_some(()).ok_or(all)
     });
-    let page = read("filters.md");
+    let page = read("reference/filters.md");
     let examples = rows(&page).filter(|row| row.len() == 4 && row[3].starts_with("web-"));
     let examples: Vec<Vec<&str>> = examples.collect();
     assert!(examples.len() > 10, "the examples are not found");

@@ -62,7 +62,7 @@ fn health(object: &Value) -> String {
             other => other.to_string(),
         }
     }
-    let settings = block("docs/gitops.md", "Argo CD");
+    let settings = block("docs/kubernetes/gitops.md", "Argo CD");
     let (_, check) = settings.split_once("health.lua: |").expect("a script");
     let script = format!(
         "obj = {}\nprint((function() {check} end)().status)",
@@ -113,7 +113,10 @@ fn snapshots_and_restores_that_are_created_again_do_not_run_again() {
     let waiting = wait_reason(&env, Resource::RESTORES, name, "ConfirmationNeeded");
     assert_eq!(health(&waiting), "Progressing");
     assert!(has(&env, "c-server-0", "newer"));
-    run(&env, &block("docs/gitops.md", "Run a restore again"));
+    run(
+        &env,
+        &block("docs/kubernetes/gitops.md", "Run a restore again"),
+    );
     assert!(!has(&env, "c-server-0", "newer"));
 
     let claim = env
@@ -237,8 +240,8 @@ fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
         node_of(victim),
     );
     let follow = |heading: &str| {
-        let commands =
-            block("docs/dead-node.md", heading).replace("three-servers-server-2", server);
+        let commands = block("docs/kubernetes/dead-node.md", heading)
+            .replace("three-servers-server-2", server);
         run(&env, &commands.replace("three-servers", "c"))
     };
 
@@ -324,7 +327,7 @@ fn two_dead_nodes_of_three_are_named_and_the_survivor_recovers() {
     for (server, _) in &victims {
         for heading in ["Move the server", "Replace a local volume"] {
             // Without a majority, the cluster is neither Available nor Ready.
-            let commands = block("docs/dead-node.md", heading);
+            let commands = block("docs/kubernetes/dead-node.md", heading);
             for command in commands
                 .lines()
                 .filter(|line| !line.contains("kubectl wait"))

@@ -50,7 +50,10 @@ fn an_older_copy_of_the_secret_is_reported_with_a_remedy_that_works() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let in_folder =
         |commands: &str| run(&env, &format!("cd {}\n{commands}", folder.path().display()));
-    in_folder(&block("docs/operating.md", "Restore a lost Secret").replace("three-servers", "c"));
+    in_folder(
+        &block("docs/kubernetes/operating.md", "Restore a lost Secret")
+            .replace("three-servers", "c"),
+    );
     let authorities = || secret_value(&env, "c-security", "ca.crt").expect("a CA");
     let before = authorities();
     run(

@@ -71,7 +71,7 @@ fn use_documented_coredns(env: &TestEnv, address: &str) {
         return;
     }
     let page =
-        std::fs::read_to_string(source_path("docs/kubernetes-networking.md")).expect("a page");
+        std::fs::read_to_string(source_path("docs/kubernetes/networking.md")).expect("a page");
     let start = page.find("consul:53 {").expect("a server block");
     let length = page[start..].find("\n}").expect("its end") + 2;
     let addresses = AddressBlock::take();

@@ -1,4 +1,4 @@
-//! Runs the commands of docs/tutorial.md. The test bed takes the place of its first step, which needs kind.
+//! Runs the commands of docs/start/tutorial.md. The test bed takes the place of its first step, which needs kind.
 
 use tests::{TestEnv, kubectl};
 
@@ -26,7 +26,7 @@ fn an_application_finds_another_as_the_tutorial_says() {
 
     // One shell, because later steps use variables of earlier ones. Only a hang lasts as long as this `sleep` allows.
     let bounded = "sleep() { ((SECONDS < 900)) || exit 1; command sleep \"$@\"; }\n";
-    let steps = STEPS.map(|step| block("docs/tutorial.md", step));
+    let steps = STEPS.map(|step| block("docs/start/tutorial.md", step));
     let script = bounded.to_owned() + &steps.join(&format!("echo '{MARK}'\n"));
     let printed = run(&env, &script);
 

@@ -1,6 +1,6 @@
 //! Programs that people run against Consul, unchanged, against three servers and a client agent with TLS and ACLs.
 //!
-//! Each program has the configuration and the ACL policy of docs/works-with.md, and must go on working when the leader
+//! Each program has the configuration and the ACL policy of docs/start/works-with.md, and must go on working when the leader
 //! is killed. All tests are ignored: `make test-all` runs them.
 
 use std::path::{Path, PathBuf};

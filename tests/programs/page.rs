@@ -1,8 +1,8 @@
-//! The policies and configurations of docs/works-with.md. The tests use them, so that the page stays true.
+//! The policies and configurations of docs/start/works-with.md. The tests use them, so that the page stays true.
 
 use crate::secure::{CLIENT, Secure};
 
-const PAGE: &str = include_str!("../../docs/works-with.md");
+const PAGE: &str = include_str!("../../docs/start/works-with.md");
 
 /// The section of one program.
 pub(crate) struct Section(&'static str);

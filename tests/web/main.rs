@@ -14,7 +14,10 @@ use tests::{Cluster, SERVERS};
 const MANAGEMENT_TOKEN: &str = "5c0b8a3c-5f0f-4a0e-9d7f-6d1b1f0c6e11";
 
 /// The page of the manual whose example of a filter is tested.
-const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/web-interface.md");
+const MANUAL: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../docs/start/web-interface.md"
+);
 
 /// A copy of the sources with the tools that they name, so that the tests leave nothing in the folder of the sources.
 static SOURCES: LazyLock<TempDir> = LazyLock::new(|| {

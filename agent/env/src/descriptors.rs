@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn no_use_takes_the_reserve_or_the_share_of_another() {
-        // The figures of docs/limits.md.
+        // The figures of docs/reference/limits.md.
         for (limit, reserve, share, most) in [
             (256, 128, 4, 100),
             (1024, 256, 24, 600),

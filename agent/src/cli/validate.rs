@@ -19,7 +19,7 @@ struct Flags {
     /// Format of all files: json or hcl [default: by file extension]
     #[arg(long)]
     config_format: Option<String>,
-    /// Print the page docs/configuration-keys.md
+    /// Print the page docs/reference/configuration-keys.md
     #[arg(long, hide = true)]
     keys: Option<bool>,
     /// Print nothing if the configuration is valid

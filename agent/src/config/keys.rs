@@ -1,5 +1,5 @@
 //! The table of all configuration keys, which decides what becomes of each one in a file or as a flag. The parser's
-//! messages and `docs/configuration-keys.md` follow from it. Pure.
+//! messages and `docs/reference/configuration-keys.md` follow from it. Pure.
 //!
 //! A key without effect is refused if starting without it would be less safe than requested. Otherwise the log warns
 //! about it. None is ignored silently, except those that Consul ignores, too.

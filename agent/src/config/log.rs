@@ -15,7 +15,7 @@ pub struct LogRotation {
     /// Age from which the file is rotated. Key `log_rotate_duration`. Default 24h if another key of rotation is set,
     /// otherwise none.
     ///
-    /// Consul's default is always 24h. Here a file without these keys is left to logrotate (`docs/configuration.md`).
+    /// Consul's default is always 24h. Here a file without these keys is left to logrotate (`docs/operate/configuration.md`).
     pub interval: Option<Duration>,
     /// Number of old files that are kept; 0 means all, less means none. Key `log_rotate_max_files`. Default 0.
     pub max_files: i64,

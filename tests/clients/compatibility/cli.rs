@@ -73,12 +73,12 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "snapshot",
         Differs,
-        "[another file format](backup.md#snapshot-formats), but Consul's are inspected and restored, too; no `agent`, which is an Enterprise feature",
+        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; no `agent`, which is an Enterprise feature",
     ),
     (
         "status",
         Ours,
-        "[health, problems and their remedies](status.md)",
+        "[health, problems and their remedies](../operate/status.md)",
     ),
     (
         "validate",
@@ -95,7 +95,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "connect",
         Differs,
-        "no built-in `proxy`; `ca rotate` is ours; `envoy` and `redirect-traffic` have [small differences](envoy.md#differences-from-consul)",
+        "no built-in `proxy`; `ca rotate` is ours; `envoy` and `redirect-traffic` have [small differences](../mesh/envoy.md#differences-from-consul)",
     ),
     ("debug", Differs, "no profiles of the Go runtime"),
     (

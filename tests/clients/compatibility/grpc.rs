@@ -22,7 +22,7 @@ const ROWS: &[(&str, Status, &str)] = &[
 
 pub(super) fn table(page: &mut String) {
     page.push_str(
-        "\n## gRPC\nThe [ports](configuration.md#grpc) are closed unless they are configured. The token is the metadata field \
+        "\n## gRPC\nThe [ports](../operate/configuration.md#grpc) are closed unless they are configured. The token is the metadata field \
          `x-consul-token`. Client agents serve xDS and DNS only. Namespaces and partitions other than `default` are refused \
          in logins and bootstrap parameters. There is no compression and no reflection.\n\n\
          | method | status | note |\n| --- | --- | --- |\n",

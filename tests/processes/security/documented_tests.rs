@@ -1,5 +1,5 @@
-//! Checks the tables of `docs/internals/test-coverage.md`, which name the tests for each attacker of `docs/security.md` and
-//! each limit of `docs/limits.md`: the tests exist, and no attacker or limit is missing.
+//! Checks the tables of `docs/internals/test-coverage.md`, which name the tests for each attacker of `docs/operate/security.md` and
+//! each limit of `docs/reference/limits.md`: the tests exist, and no attacker or limit is missing.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -97,8 +97,8 @@ fn security_and_limits_pages_name_existing_tests() {
     let read = |page: &str| fs::read_to_string(Path::new(ROOT).join(page)).expect("the page");
     let coverage = read(COVERAGE);
     for (page, heading) in [
-        ("docs/security.md", "Attackers\n"),
-        ("docs/limits.md", "Limits\n"),
+        ("docs/operate/security.md", "Attackers\n"),
+        ("docs/reference/limits.md", "Limits\n"),
     ] {
         let text = read(page);
         let table = coverage

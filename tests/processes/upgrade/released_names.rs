@@ -37,12 +37,12 @@ fn published(programs: &Path, read: impl Fn(&str) -> String) -> Names {
     for program in [programs.join("agent"), programs.join("operator"), plugin] {
         add_command(&mut names, &program, &[]);
     }
-    for (key, effect) in rows(&read("docs/configuration-keys.md")) {
+    for (key, effect) in rows(&read("docs/reference/configuration-keys.md")) {
         if effect.starts_with("used") || effect.starts_with("deprecated") {
             names.insert(format!("key {key}"));
         }
     }
-    for (route, status) in rows(&read("docs/compatibility.md")) {
+    for (route, status) in rows(&read("docs/reference/compatibility.md")) {
         if route.contains(" /v1/") && status != "missing" {
             names.insert(format!("route {route}"));
         }

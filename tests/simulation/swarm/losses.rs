@@ -1,4 +1,4 @@
-//! Which acknowledged writes must be kept. Only what `docs/guarantees.md` names releases one:
+//! Which acknowledged writes must be kept. Only what `docs/reference/guarantees.md` names releases one:
 //!
 //! | cause | may be lost |
 //! | --- | --- |

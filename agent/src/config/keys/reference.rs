@@ -1,4 +1,4 @@
-//! `docs/configuration-keys.md`.
+//! `docs/reference/configuration-keys.md`.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ const HEAD: &str = "\
 <!-- Printed by `agent validate -keys`; do not edit. `make fix` writes it. -->
 # Configuration keys
 
-What `agent` does with every key that Consul's documentation has named since 1.0. [configuration.md](configuration.md)
+What `agent` does with every key that Consul's documentation has named since 1.0. [configuration.md](../operate/configuration.md)
 explains files, defaults that differ, and this project's own keys.
 
 A key includes everything below it. Keys outside this list are errors.
@@ -43,7 +43,7 @@ pub(crate) fn page() -> String {
     for (key, effect) in KEYS {
         let mut text = describe(key, *effect);
         if PUSH_ONLY.contains(key) {
-            text.push_str(", only for [pushed metrics](statsd.md#names-and-filters): it does not apply to `/v1/agent/metrics`");
+            text.push_str(", only for [pushed metrics](../operate/statsd.md#names-and-filters): it does not apply to `/v1/agent/metrics`");
         }
         // Writing to a string cannot fail.
         let _ = writeln!(page, "| `{key}` | {text} |");
@@ -73,11 +73,14 @@ mod tests {
 
     #[test]
     fn the_page_under_docs_is_what_is_printed() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration-keys.md");
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../docs/reference/configuration-keys.md"
+        );
         let written = std::fs::read_to_string(path).unwrap_or_default();
         assert!(
             written == page(),
-            "docs/configuration-keys.md is stale: run `make fix`, or `agent validate -keys > docs/configuration-keys.md`"
+            "docs/reference/configuration-keys.md is stale: run `make fix`, or `agent validate -keys > docs/reference/configuration-keys.md`"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! The field reference in `docs/crd-reference.md`, rendered from the CRDs so that it cannot differ from them.
+//! The field reference in `docs/reference/crd-reference.md`, rendered from the CRDs so that it cannot differ from them.
 
 use std::fmt::Write as _;
 
@@ -10,8 +10,8 @@ const HEAD: &str = "\
 <!-- Printed by `operator crd --reference`; do not edit. `make fix` writes it. -->
 # Field reference of the custom resources
 
-Every field of the resources in API group `consulcluster.dev`. [kubernetes.md](kubernetes.md) explains `ConsulCluster` with
-examples, [backup.md](backup.md) the resources for snapshots, and [consul-resources.md](consul-resources.md) those for Consul's
+Every field of the resources in API group `consulcluster.dev`. [kubernetes.md](../kubernetes/cluster.md) explains `ConsulCluster` with
+examples, [backup.md](../operate/backup.md) the resources for snapshots, and [consul-resources.md](../kubernetes/consul-resources.md) those for Consul's
 own objects.
 
 `[]` in a field's name stands for each element of a list. \"Required\" in the column \"Default\" means within the object that
@@ -188,11 +188,14 @@ mod tests {
 
     #[test]
     fn the_page_under_docs_is_what_is_printed() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/crd-reference.md");
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../docs/reference/crd-reference.md"
+        );
         let written = std::fs::read_to_string(path).unwrap_or_default();
         assert!(
             written == page().unwrap(),
-            "docs/crd-reference.md is stale: run `make fix`, or `operator crd --reference > docs/crd-reference.md`"
+            "docs/reference/crd-reference.md is stale: run `make fix`, or `operator crd --reference > docs/reference/crd-reference.md`"
         );
     }
 

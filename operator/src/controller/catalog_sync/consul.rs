@@ -47,7 +47,7 @@ pub(super) fn refusal(text: &str) -> Blocker {
         true => Blocker::stalled(
             "TokenRefused",
             format!(
-                "Consul refused the token: {text}. With external, put a token with the rules of docs/catalog-sync.md into tokenSecret"
+                "Consul refused the token: {text}. With external, put a token with the rules of docs/kubernetes/catalog-sync.md into tokenSecret"
             ),
         ),
         false => Blocker::waiting(

@@ -1,6 +1,6 @@
 //! The diagnosis: problems of a cluster, each with the steps that end it in this state. Pure.
 //!
-//! `docs/status.md` lists the problems, and `tests/processes/diagnosis.rs` follows each remedy.
+//! `docs/operate/status.md` lists the problems, and `tests/processes/diagnosis.rs` follows each remedy.
 
 mod alarms;
 mod datacenters;

@@ -186,7 +186,10 @@ fn objects_lose_their_secrets_and_nothing_else() {
 /// them.
 #[test]
 fn all_secret_settings_of_the_agent_are_removed() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration-keys.md");
+    let page = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../docs/reference/configuration-keys.md"
+    );
     let page = std::fs::read_to_string(page).unwrap();
     let keys = page
         .lines()
