@@ -1,42 +1,17 @@
 //! A running node: starts and stops its tasks, and is the handle that the HTTP API, DNS and the command line use.
 
-mod access;
-mod affiliation;
-mod alarms;
-mod certificates;
-mod coordinate;
-mod datacenter_replication;
-mod disk_full;
-mod formation;
-mod found;
-mod gauges;
-mod info;
-mod join;
-mod join_again;
-mod keyring;
-mod leadership;
-mod leave;
+mod datacenters;
+pub(crate) mod events;
+mod health;
 mod limits;
-mod listen;
-mod liveness;
 mod local;
-mod login;
-mod member_metrics;
-mod observations;
-mod ready;
-pub(crate) mod remote_exec;
+mod membership;
 mod route;
-mod server_addresses;
-mod server_status;
-mod snapshot;
+mod security;
 mod start;
-mod state_check;
+mod telemetry;
 #[cfg(test)]
 mod tests;
-mod tokens;
-mod user_events;
-mod versions;
-mod wan;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -49,19 +24,19 @@ use uuid::Uuid;
 pub use crate::rpc::{
     Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply,
 };
-pub use alarms::Cause;
-pub(crate) use certificates::LeafWatch;
-pub use found::{Found, Version};
-pub use gauges::Gauge;
-pub use leadership::{Obstacle, ObstacleKind};
-pub(crate) use liveness::VitalTask;
+pub use datacenters::wan::UnreachableDatacenter;
+pub use health::alarms::Cause;
+pub use health::leadership::{Obstacle, ObstacleKind};
+pub(crate) use health::liveness::VitalTask;
+pub use health::observations::ClusterObservations;
 pub use local::ReloadError;
-pub use observations::ClusterObservations;
 pub use route::CacheControl;
-pub use snapshot::Snapshot;
+pub use route::found::{Found, Version};
+pub use route::snapshot::Snapshot;
+pub(crate) use security::certificates::LeafWatch;
+pub use security::tokens::TokenUse;
 pub use start::{StartError, start};
-pub use tokens::TokenUse;
-pub use wan::UnreachableDatacenter;
+pub use telemetry::gauges::Gauge;
 
 use crate::config::Config;
 use crate::events::Events;
@@ -95,7 +70,7 @@ pub struct Node {
     /// Datacenter that requests of this handle go to; `None` for the agent's own.
     remote_datacenter: Option<Arc<str>>,
     /// Whose permissions the requests have.
-    caller: access::Caller,
+    caller: security::access::Caller,
     /// Whether requests are exempt from this agent's rate limits: they were counted already, or the cluster itself
     /// makes them.
     without_rate_limits: bool,
@@ -107,7 +82,7 @@ struct Inner {
     node_id: Uuid,
     gossip: Gossip,
     /// WAN pool; `None` on clients and without WAN federation.
-    wan: Option<wan::Wan>,
+    wan: Option<datacenters::wan::Wan>,
     rpc_pool: Arc<Pool>,
     /// Versions of the server protocol.
     versions: Arc<Versions>,
@@ -118,7 +93,7 @@ struct Inner {
     /// Held while `tokens` and their file are changed.
     changing_tokens: std::sync::Mutex<()>,
     /// Tokens that servers resolved for this client.
-    token_cache: access::TokenCache,
+    token_cache: security::access::TokenCache,
     /// Services and checks that are registered with this agent.
     local: Local,
     /// User events that this agent received.
@@ -138,7 +113,7 @@ struct Inner {
     /// Address at which a client last reached the leader.
     leader_hint: std::sync::Mutex<Option<SocketAddr>>,
     phase: watch::Sender<Phase>,
-    dropped: Arc<listen::DroppedConnections>,
+    dropped: Arc<route::listen::DroppedConnections>,
     /// Runtime of Raft and of the server port.
     raft_runtime: tokio::runtime::Handle,
     /// Tasks that are aborted when the node shuts down.
@@ -165,9 +140,9 @@ struct Server {
     reply_memory: limits::ReplyMemory,
     threads: agent_env::Threads,
     /// Snapshots that other nodes are fetching.
-    held_snapshots: snapshot::HeldSnapshots,
+    held_snapshots: route::snapshot::HeldSnapshots,
     /// ACL checks; `None` if ACLs are disabled.
-    authorizer: Option<access::Authorizer>,
+    authorizer: Option<security::access::Authorizer>,
     /// The leader's work on tokens.
     acl_duty: Arc<crate::leader::AclDuty>,
     /// Durations of the leader's work.
@@ -175,13 +150,13 @@ struct Server {
     /// Status of ACL replication, while this server leads.
     acl_replication: std::sync::Mutex<agent_acl::replication::ReplicationStatus>,
     /// Logins with auth methods, while this server leads.
-    logins: login::Logins,
+    logins: security::login::Logins,
     /// Reads that this server answers as a follower.
     read_indexes: Arc<route::ReadIndexes>,
     /// For blocking queries that must not wait on a server that is cut off.
     leaderless_since: route::LeaderlessSince,
     /// Differences between the states of the servers.
-    state_check: state_check::StateCheck,
+    state_check: health::state_check::StateCheck,
 }
 
 impl Node {
@@ -242,7 +217,7 @@ impl Node {
 
     /// The blocks that `info` prints, also `Stats` of `/v1/agent/self`.
     pub fn info(&self) -> BTreeMap<String, BTreeMap<String, String>> {
-        info::info(self)
+        telemetry::info::info(self)
     }
 
     /// Read access to this server's Raft state, for tests and metrics; `None` on a client.
@@ -253,7 +228,7 @@ impl Node {
     /// Why this agent is not ready: a server that is no caught-up voter under a leader, or a client that knows no
     /// server. `None` if it is ready.
     pub fn not_ready(&self) -> Option<String> {
-        ready::not_ready(self)
+        health::ready::not_ready(self)
     }
 
     /// The node's lifecycle phase.

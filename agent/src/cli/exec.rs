@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::api::ApiFlags;
 use super::child_process::StopSignals;
 use super::{CommandResult, Failure, Io, escape, flags};
-use crate::node::remote_exec::{ACK, EVENT, EXIT, JOB, OUTPUT, Spec};
+use crate::node::events::remote_exec::{ACK, EVENT, EXIT, JOB, OUTPUT, Spec};
 use agent_client::{Client, Error, KvPut, Response, escape_path, query};
 use agent_types::duration::GoDuration;
 

@@ -23,11 +23,14 @@ mod answer;
 mod cache;
 mod cut_off;
 mod forwarded;
+pub(super) mod found;
+pub(super) mod listen;
 mod local_shortage;
 mod read;
 mod read_index;
 mod remote_datacenter;
 mod server;
+pub(super) mod snapshot;
 mod stale;
 
 pub use cache::CacheControl;

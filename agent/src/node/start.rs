@@ -12,10 +12,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::datacenter_replication::Replicated;
-use super::formation::Formation;
-use super::wan::{WAN_JOIN_PORT, Wan};
-use super::{Inner, Node, Phase, Server, listen, versions};
+use super::datacenters::replication::Replicated;
+use super::datacenters::wan::{WAN_JOIN_PORT, Wan};
+use super::membership::formation::Formation;
+use super::membership::versions;
+use super::route::listen;
+use super::{Inner, Node, Phase, Server};
 use crate::config::{AclReplication, Bootstrap, Config};
 use crate::formats::FEATURES;
 use crate::leader::peers::server_addr;
@@ -169,7 +171,7 @@ pub(super) async fn start_speaking(
             tls,
             tokens: ArcSwap::from_pointee(tokens),
             changing_tokens: std::sync::Mutex::default(),
-            token_cache: super::access::TokenCache::default(),
+            token_cache: super::security::access::TokenCache::default(),
             local,
             events: crate::events::Events::default(),
             request_limit: super::limits::request_limit::RequestLimit::default(),
@@ -186,7 +188,7 @@ pub(super) async fn start_speaking(
             tasks: std::sync::Mutex::default(),
         }),
         remote_datacenter: None,
-        caller: super::access::Caller::Agent,
+        caller: super::security::access::Caller::Agent,
         without_rate_limits: false,
     };
     let mut pools = vec![node.inner.gossip.clone()];
@@ -367,7 +369,7 @@ fn open_server(
     let protocol = protocol.clone();
     async move {
         let shared = Arc::new(SharedStore::new(Store::default()));
-        let authorizer = super::access::Authorizer::new(&config, &env);
+        let authorizer = super::security::access::Authorizer::new(&config, &env);
         let acl_duty = AclDuty::new(&config.acl, config.acl_replication());
         let threads = env.threads.clone();
         let started = start_raft(env, config, addresses, protocol, shared.clone());

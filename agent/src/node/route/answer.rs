@@ -5,11 +5,11 @@ use std::future::ready;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::time::Instant;
 
-use super::super::access::Caller;
 use super::super::{Error, Node, Server};
 use super::read::read_answer;
 use crate::config::Bootstrap;
 use crate::node::limits::ReplyShare;
+use crate::node::security::access::Caller;
 use crate::rpc::{self, Answer, Request, Response};
 
 impl Node {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::CALL_TIMEOUT;
 use super::cache::Cache;
 use super::stale::LastFound;
-use crate::node::access::Caller;
+use crate::node::security::access::Caller;
 use crate::node::{Consistency, Error, Found, Node, ReadOptions, Reply};
 use crate::rpc::Request;
 use agent_state::Query;

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::CALL_TIMEOUT;
 use super::cut_off::leaderless_time_max;
 use crate::leader::autopilot::ClusterHealth;
-use crate::node::access::{Admitted, Caller};
+use crate::node::security::access::{Admitted, Caller};
 use crate::node::{
     Consistency, Error, Found, Node, PeerRef, Phase, RaftServer, ReadOptions, Server,
 };

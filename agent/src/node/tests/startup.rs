@@ -1,6 +1,7 @@
 //! Joins at the start, and what a new cluster contains first.
 
 use super::*;
+use crate::node::membership::join;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_that_has_used_up_its_join_attempts_fails() {

@@ -1,0 +1,7 @@
+//! ACL checks, logins, the agent's own tokens, gossip keys and certificates.
+
+pub(super) mod access;
+pub(super) mod certificates;
+pub(super) mod keyring;
+pub(super) mod login;
+pub(super) mod tokens;

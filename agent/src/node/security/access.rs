@@ -1,0 +1,712 @@
+//! ACL checks. Each handle of a node has a caller; the server that answers a request checks the caller's permissions.
+
+mod primary;
+mod waiting;
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::ca;
+use crate::config::{AclReplication, DownPolicy, Tokens};
+use crate::node::limits::Operation;
+use crate::node::route::found::refused_txn;
+use crate::node::{Error, Found, Node, Server};
+use crate::rpc::{Answer, Request};
+use agent_acl::login::{AuthMethodConfig, check_binding_rule};
+use agent_acl::replication::is_of_primary;
+use agent_acl::{
+    Access, DefaultPolicy, Denied, ResolvedToken, Resolver, Resource, SharedResolvedToken,
+    TokenRules,
+};
+use agent_env::Env;
+use agent_gossip::KeyringOp;
+use agent_gossip::affiliation::CLUSTER;
+use agent_gossip::{Member, Status};
+use agent_state::{
+    ANONYMOUS_SECRET, Acl, AclCommand, AclPolicy, AclToken, Command, Outcome, Query, Stamped, Store,
+};
+use agent_types::Secret;
+use primary::PrimaryTokens;
+
+/// Most tokens in a client's cache. When there are more, the cache is cleared.
+const CACHED_TOKENS_MAX: usize = 4096;
+
+/// Error message while a server without ACL support is in the cluster.
+pub(in crate::node) const OLD_SERVER: &str = "a server in this cluster runs a version without ACL support, and would stop at this command: upgrade it first";
+
+/// Error message for a token with a name while a server that knows no such names is in the cluster.
+const NO_TOKEN_NAMES: &str = "a server in this cluster runs a version in which tokens have no Name: upgrade it first, or leave the Name out";
+
+/// Whose permissions a handle's requests have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::node) enum Caller {
+    /// The agent itself: the local server allows everything. Other servers treat its requests as anonymous.
+    #[default]
+    Agent,
+    /// The token with this secret id; empty for the anonymous token.
+    Token(Arc<str>),
+}
+
+/// Time limit for a server to have a token resolved by another one.
+const RESOLVE_TIME_MAX: Duration = Duration::from_secs(1);
+
+impl From<Denied> for Error {
+    fn from(Denied(why): Denied) -> Self {
+        Error::Denied(why)
+    }
+}
+
+/// Checks permissions on a server.
+pub(in crate::node) struct Authorizer {
+    resolver: Resolver,
+    env: Env,
+    /// File with which an administrator allows another ACL bootstrap.
+    reset_file: PathBuf,
+    datacenter: String,
+    primary_datacenter: String,
+    replication: AclReplication,
+    primary_tokens: PrimaryTokens,
+    /// `acl.enable_insecure_jwks`.
+    allows_insecure_jwks: bool,
+}
+
+/// Result of the check of a command.
+pub(in crate::node) enum Admitted {
+    /// Propose this command.
+    Command(Bytes),
+    /// Propose this ACL bootstrap, and delete the reset file when it has succeeded.
+    Bootstrap(Bytes),
+    /// Return this outcome without a proposal.
+    Refused(Outcome),
+}
+
+impl Authorizer {
+    /// The index in the reset file; 0 if there is none.
+    fn reset_index(&self) -> u64 {
+        let found = self.env.disk.read(&self.reset_file);
+        let text = found.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        match text {
+            Err(_) => 0,
+            Ok(text) => text.trim().parse().unwrap_or_else(|_| {
+                tracing::error!(target: "acl", "bootstrap reset: {} does not contain the reset index from the bootstrap error", self.reset_file.display());
+                0
+            }),
+        }
+    }
+
+    /// Why an ACL command is invalid, by itself or in the current state.
+    fn invalid(&self, store: &Store, step: &AclCommand) -> Option<String> {
+        let acl = store.acl();
+        if let Some(why) = self.belongs_to_primary(acl, step) {
+            return Some(why);
+        }
+        if let Some(why) = agent_acl::invalid_step(step, self.env.clock.unix_ms()) {
+            return Some(why);
+        }
+        if let AclCommand::SetMethod { method, .. } = step {
+            let settings = AuthMethodConfig::of(method).ok()?;
+            let checked = settings
+                .key_endpoint()?
+                .check_secure(self.allows_insecure_jwks);
+            return checked
+                .err()
+                .map(|why| format!("Invalid Auth Method: {why}"));
+        }
+        let AclCommand::SetBindingRule { rule, .. } = step else {
+            return None;
+        };
+        // The state machine refuses a rule for a method that does not exist.
+        let method = acl.method(&rule.auth_method)?;
+        check_binding_rule(method, rule).err()
+    }
+
+    /// Why a secondary datacenter refuses an ACL command, if it does.
+    fn belongs_to_primary(&self, acl: &Acl, step: &AclCommand) -> Option<String> {
+        let primary = &self.primary_datacenter;
+        let local = |accessor: &_| acl.token(accessor).is_none_or(|token| token.local);
+        let is_first_bootstrap =
+            matches!(step, AclCommand::Bootstrap { .. }) && acl.bootstrapped() == 0;
+        if self.replication == AclReplication::Tokens && is_of_primary(step, local) {
+            Some(format!(
+                "policies, roles, and tokens that are not local are replicated from the primary datacenter {primary:?}: change them there"
+            ))
+        } else if self.is_secondary() && is_first_bootstrap {
+            Some(format!(
+                "ACLs are bootstrapped in the primary datacenter {primary:?}: use a token from there"
+            ))
+        } else if self.resolves_in_primary(acl) {
+            Some(format!(
+                "this datacenter uses the ACLs of the primary datacenter {primary:?}: change them there. Local tokens and auth methods need acl.enable_token_replication"
+            ))
+        } else {
+            None
+        }
+    }
+
+    fn is_secondary(&self) -> bool {
+        self.datacenter != self.primary_datacenter
+    }
+
+    /// Whether tokens are resolved in the primary datacenter. A secondary that has tokens of its own keeps them.
+    pub(in crate::node) fn resolves_in_primary(&self, acl: &Acl) -> bool {
+        self.replication == AclReplication::Policies && !acl.is_in_use()
+    }
+
+    fn forget_reset_index(&self) {
+        // If this fails, nothing is lost: the reset index has changed, so the file no longer matches.
+        let _ = self.env.disk.remove_file(&self.reset_file);
+    }
+
+    pub(in crate::node) fn new(config: &crate::config::Config, env: &Env) -> Option<Self> {
+        config.acl.enabled.then(|| Self {
+            resolver: new_resolver(&config.acl, &config.datacenter),
+            env: env.clone(),
+            reset_file: config.data_dir.join("acl-bootstrap-reset"),
+            datacenter: config.datacenter.clone(),
+            primary_datacenter: config.primary_datacenter.clone(),
+            replication: config.acl_replication(),
+            primary_tokens: PrimaryTokens::new(&config.acl),
+            allows_insecure_jwks: config.acl.enable_insecure_jwks,
+        })
+    }
+}
+
+/// Cache of resolved tokens on a client, by secret id.
+#[derive(Default)]
+pub(in crate::node) struct TokenCache(Mutex<HashMap<Box<str>, CachedToken>>);
+
+#[derive(Clone)]
+struct CachedToken {
+    since: Instant,
+    /// `None` if the token does not exist.
+    holder: Option<SharedResolvedToken>,
+}
+
+impl TokenCache {
+    fn find(&self, secret: &str) -> Option<CachedToken> {
+        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.get(secret).cloned()
+    }
+
+    pub(in crate::node) fn keep(&self, secret: &str, holder: Option<SharedResolvedToken>) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() >= CACHED_TOKENS_MAX {
+            known.clear();
+        }
+        let since = Instant::now();
+        known.insert(secret.into(), CachedToken { since, holder });
+    }
+}
+
+impl Node {
+    /// A handle with the permissions of a token. An empty secret selects the agent's default token.
+    #[must_use]
+    pub fn with_token(&self, secret: &str) -> Self {
+        let tokens = self.inner.tokens.load();
+        let secret = match secret {
+            "" => tokens.default.0.as_str(),
+            secret => secret,
+        };
+        self.with_caller(Caller::Token(secret.into()))
+    }
+
+    /// The secret id of this handle's token, or that of the anonymous token.
+    pub fn secret(&self) -> String {
+        match &self.caller {
+            Caller::Token(secret) if !secret.is_empty() => secret.to_string(),
+            _ => ANONYMOUS_SECRET.to_owned(),
+        }
+    }
+
+    /// The initial management token that a leader with this configuration creates. `None` on a client, and for a datacenter
+    /// that gets its tokens from elsewhere.
+    pub fn initial_token(&self) -> Option<AclToken> {
+        let server = self.inner.server.as_ref();
+        let server = server.filter(|_| self.remote_datacenter.is_none())?;
+        let env = &self.inner.env;
+        let unix_ms = env.clock.unix_ms();
+        server.acl_duty.new_initial_token(unix_ms, &*env.random)
+    }
+
+    /// A handle with the agent's own permissions: the local server allows everything, other servers treat it as
+    /// anonymous.
+    #[must_use]
+    pub fn as_agent(&self) -> Self {
+        self.with_caller(Caller::Agent)
+    }
+
+    /// A handle with the agent token, for the agent's own requests to servers.
+    pub(in crate::node) fn with_agent_token(&self) -> Self {
+        self.with_caller(Caller::Token(self.inner.tokens.load().for_agent().into()))
+    }
+
+    /// A handle with the token for DNS.
+    #[must_use]
+    pub fn with_dns_token(&self) -> Self {
+        self.with_caller(Caller::Token(self.inner.tokens.load().for_dns().into()))
+    }
+
+    /// A handle with the token for services and checks of configuration files.
+    pub(in crate::node) fn with_config_file_token(&self) -> Self {
+        self.with_caller(Caller::Token(
+            self.inner.tokens.load().for_config_files().into(),
+        ))
+    }
+
+    /// Replaces the agent's own tokens.
+    pub(in crate::node) fn set_tokens(&self, tokens: Tokens) {
+        self.inner.tokens.store(Arc::new(tokens));
+    }
+
+    /// A handle with the replication token.
+    pub(in crate::node) fn with_replication_token(&self) -> Self {
+        let tokens = self.inner.tokens.load();
+        self.with_caller(Caller::Token(tokens.for_replication().into()))
+    }
+
+    pub(in crate::node) fn with_caller(&self, caller: Caller) -> Self {
+        Self {
+            caller,
+            ..self.clone()
+        }
+    }
+
+    /// Wraps a request with the caller's token before it is sent to a server; `None` if it is sent as it is.
+    pub(in crate::node) fn with_caller_token(&self, request: &Request) -> Option<Request> {
+        match (&self.caller, request) {
+            (Caller::Agent, _) | (_, Request::WithToken { .. }) => None,
+            // Without a wrapper, servers that do not support ACLs yet accept it too.
+            (Caller::Token(secret), _) if secret.is_empty() && !self.inner.config.acl.enabled => {
+                None
+            }
+            (Caller::Token(secret), request) => Some(Request::WithToken {
+                token: Secret(secret.to_string()),
+                request: Box::new(request.clone()),
+            }),
+        }
+    }
+
+    /// Resolves the caller's token; `None` if ACLs are disabled or the caller is the agent itself.
+    ///
+    /// # Errors
+    /// If the token does not exist; on a client also if no server resolves it and it is not cached.
+    pub async fn holder(&self) -> Result<Option<SharedResolvedToken>, Error> {
+        let acl = &self.inner.config.acl;
+        let Caller::Token(secret) = &self.caller else {
+            return Ok(None);
+        };
+        if !acl.enabled {
+            return Ok(None);
+        }
+        if let Some(holder) = self.recovery(secret) {
+            return Ok(Some(holder));
+        }
+        match &self.inner.server {
+            Some(server) => {
+                self.fetch_primary_token().await;
+                if server.consensus.state_age().is_none() {
+                    return Box::pin(self.resolve_while_behind(server, secret))
+                        .await
+                        .map(Some);
+                }
+                server.holder(&server.shared.load(), &self.caller)
+            }
+            None => self.resolve_on_servers(secret).await.map(Some),
+        }
+    }
+
+    /// Resolves a token on a server that has not caught up with a leader, and so cannot tell that it does not exist.
+    async fn resolve_while_behind(
+        &self,
+        server: &Server,
+        secret: &str,
+    ) -> Result<SharedResolvedToken, Error> {
+        if let Ok(Some(holder)) = server.holder(&server.shared.load(), &self.caller) {
+            return Ok(holder);
+        }
+        let request = Request::TokenRules(Secret(secret.to_owned()));
+        let agent = self.with_caller(Caller::Agent);
+        match agent.ask_servers_once(&request, RESOLVE_TIME_MAX).await {
+            Ok(Answer::TokenRules(granted)) => {
+                let resolver = new_resolver(&self.inner.config.acl, &self.inner.config.datacenter);
+                Ok(Arc::new(resolver.compile(&granted)?))
+            }
+            Err(denied @ Error::Denied(_)) => Err(denied),
+            _ => Err(Error::Denied(
+                "cannot resolve the token: this server has not caught up with a leader; use the agent recovery token".to_owned(),
+            )),
+        }
+    }
+
+    /// Checks that the caller has access to a resource of this agent.
+    ///
+    /// # Errors
+    /// As [`Node::holder`], and if the permission is missing.
+    pub async fn need(&self, resource: Resource, name: &str, access: Access) -> Result<(), Error> {
+        match self.holder().await? {
+            Some(holder) => Ok(holder.need(resource, name, access)?),
+            None => Ok(()),
+        }
+    }
+
+    /// The permissions of the agent recovery token, which works without servers; `None` for any other secret.
+    fn recovery(&self, secret: &str) -> Option<SharedResolvedToken> {
+        let tokens = self.inner.tokens.load();
+        let recovery = &tokens.agent_recovery.0;
+        if recovery.is_empty() || secret != recovery {
+            return None;
+        }
+        let name = &self.inner.config.node_name;
+        let mut rules = format!(
+            "agent {name:?} {{ policy = \"write\" }}\nnode_prefix \"\" {{ policy = \"read\" }}"
+        );
+        // No other token can be resolved then, and `agent status` must be able to say why.
+        let has_data = |member: &Arc<Member>| {
+            member.status == Status::Alive && member.tags.contains_key(CLUSTER)
+        };
+        if !self.members().iter().any(has_data) {
+            rules.push_str("\noperator = \"read\"");
+        }
+        let granted = TokenRules {
+            accessor: uuid::Uuid::nil(),
+            rules: vec![rules],
+            expires_ms: None,
+        };
+        let holder = ResolvedToken::new(&granted, DefaultPolicy::Deny, false);
+        holder.ok().map(Arc::new)
+    }
+
+    async fn resolve_on_servers(&self, secret: &Arc<str>) -> Result<SharedResolvedToken, Error> {
+        let acl = &self.inner.config.acl;
+        let now_ms = self.inner.env.clock.unix_ms();
+        let known = self.inner.token_cache.find(secret);
+        let known = known.filter(|known| {
+            let expired = |holder: &SharedResolvedToken| holder.is_expired(now_ms);
+            !known.holder.as_ref().is_some_and(expired)
+        });
+        let is_fresh = |known: &CachedToken| known.since.elapsed() < acl.token_ttl;
+        match known {
+            Some(known) if is_fresh(&known) => found_or_denied(known.holder),
+            // Use the expired entry now, and refresh it in the background.
+            Some(known) if acl.down_policy == DownPolicy::AsyncCache => {
+                self.inner.token_cache.keep(secret, known.holder.clone());
+                let (node, secret) = (self.with_caller(Caller::Agent), secret.clone());
+                tokio::spawn(async move {
+                    // The result is stored in the cache. After a failure the old entry stays in use.
+                    let _ = node.fetch_token_rules(&secret).await;
+                });
+                found_or_denied(known.holder)
+            }
+            known => match self.fetch_token_rules(secret).await {
+                Ok(holder) => Ok(holder),
+                // A rate limit says nothing about the token, so the request fails instead of using `down_policy`.
+                Err(error @ (Error::Denied(_) | Error::CallRateExceeded | Error::RateExceeded)) => {
+                    Err(error)
+                }
+                Err(error) => self.without_servers(known, error),
+            },
+        }
+    }
+
+    async fn fetch_token_rules(&self, secret: &str) -> Result<SharedResolvedToken, Error> {
+        let request = Request::TokenRules(Secret(secret.to_owned()));
+        self.check_rate_limit(|| Operation::GRANT)?;
+        match self.with_caller(Caller::Agent).ask_servers(&request).await {
+            Ok(Answer::TokenRules(granted)) => {
+                let acl = &self.inner.config.acl;
+                let resolver = new_resolver(acl, &self.inner.config.datacenter);
+                let holder = Arc::new(resolver.compile(&granted)?);
+                self.inner.token_cache.keep(secret, Some(holder.clone()));
+                Ok(holder)
+            }
+            Ok(_) => Err(Error::Unknown),
+            Err(denied @ Error::Denied(_)) => {
+                self.inner.token_cache.keep(secret, None);
+                Err(denied)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Applies `acl.down_policy`, because no server has resolved the token.
+    fn without_servers(
+        &self,
+        known: Option<CachedToken>,
+        error: Error,
+    ) -> Result<SharedResolvedToken, Error> {
+        let holder = |granted: TokenRules| {
+            let holder = ResolvedToken::new(&granted, DefaultPolicy::Deny, false);
+            holder.map(Arc::new).map_err(Error::from)
+        };
+        match (self.inner.config.acl.down_policy, known) {
+            (DownPolicy::Allow, _) => holder(unrestricted_rules()),
+            (DownPolicy::ExtendCache | DownPolicy::AsyncCache, Some(known)) => {
+                found_or_denied(known.holder)
+            }
+            (DownPolicy::Deny | DownPolicy::ExtendCache | DownPolicy::AsyncCache, _) => {
+                tracing::warn!(target: "acl", "no server could resolve a token, so it has no permissions: {error}");
+                holder(TokenRules {
+                    rules: Vec::new(),
+                    ..unrestricted_rules()
+                })
+            }
+        }
+    }
+}
+
+/// The rules for `down_policy = "allow"`.
+fn unrestricted_rules() -> TokenRules {
+    TokenRules {
+        accessor: uuid::Uuid::nil(),
+        rules: AclPolicy::builtin().map(|policy| policy.rules).to_vec(),
+        expires_ms: None,
+    }
+}
+
+fn found_or_denied(holder: Option<SharedResolvedToken>) -> Result<SharedResolvedToken, Error> {
+    holder.ok_or_else(|| Error::Denied("ACL not found".to_owned()))
+}
+
+impl Server {
+    /// Resolves the caller's token; `None` if everything is allowed.
+    pub(in crate::node) fn holder(
+        &self,
+        store: &Store,
+        caller: &Caller,
+    ) -> Result<Option<SharedResolvedToken>, Error> {
+        let (Some(authorizer), Caller::Token(secret)) = (&self.authorizer, caller) else {
+            return Ok(None);
+        };
+        if authorizer.resolves_in_primary(store.acl()) {
+            return authorizer.primary_holder(store.acl(), secret).map(Some);
+        }
+        let now_ms = authorizer.env.clock.unix_ms();
+        let holder = authorizer.resolver.resolve(store.acl(), secret, now_ms);
+        Ok(Some(holder.map_err(|denied| self.unless_behind(denied))?))
+    }
+
+    /// A token is reported as unknown only by a server that has caught up with a leader (safety rule 15).
+    fn unless_behind(&self, denied: Denied) -> Error {
+        match self.consensus.state_age() {
+            Some(_) => denied.into(),
+            None => Error::NoLeader,
+        }
+    }
+
+    /// Answers [`Request::TokenRules`].
+    pub(in crate::node) fn token_rules(&self, secret: &str) -> Result<Answer, Error> {
+        let Some(authorizer) = &self.authorizer else {
+            let why = "ACLs are disabled on this server, but enabled on the agent that asked it to resolve a token";
+            return Err(Error::Refused(why.to_owned()));
+        };
+        // The caller keeps the rules, and those of a new server may be incomplete. A voter has been up to date before.
+        if self.consensus.state_age().is_none() {
+            let status = self.consensus.status();
+            if !status.voters.contains(&status.id) {
+                return Err(Error::NoLeader);
+            }
+        }
+        let store = self.shared.load();
+        if authorizer.resolves_in_primary(store.acl()) {
+            let granted = authorizer.primary_rules(store.acl(), secret);
+            return granted.map(Answer::TokenRules);
+        }
+        let now_ms = authorizer.env.clock.unix_ms();
+        let granted = authorizer
+            .resolver
+            .token_rules(store.acl(), secret, now_ms)
+            .map_err(|denied| self.unless_behind(denied))?;
+        Ok(Answer::TokenRules(granted))
+    }
+
+    /// Checks the caller's permissions for a command, and whether the command is valid.
+    pub(in crate::node) fn admit(&self, caller: &Caller, bytes: Bytes) -> Result<Admitted, Error> {
+        // From an agent that has ACLs enabled. A token that anybody creates now would be valid later.
+        if self.authorizer.is_none()
+            && matches!(caller, Caller::Token(_))
+            && Stamped::is_acl(&bytes)
+        {
+            return Err(Error::Refused(
+                "ACL support disabled: enable ACLs on the servers of the primary datacenter first"
+                    .to_owned(),
+            ));
+        }
+        let (Some(authorizer), Caller::Token(_)) = (&self.authorizer, caller) else {
+            return Ok(Admitted::Command(bytes));
+        };
+        let store = self.shared.load();
+        let Some(holder) = self.holder(&store, caller)? else {
+            return Ok(Admitted::Command(bytes));
+        };
+        let stamped = Stamped::decode_shared(&bytes);
+        let mut stamped = stamped.map_err(|error| Error::Refused(error.to_string()))?;
+        holder.check_command(&store, &stamped.command)?;
+        let outcome = match &mut stamped.command {
+            Command::Txn(ops) => refused_txn(&holder, &store, ops),
+            Command::Acl(_) if !self.acl_duty.is_supported() => Some(Outcome::Error {
+                code: agent_state::Refusal::InvalidAcl,
+                text: OLD_SERVER.to_owned(),
+            }),
+            Command::Acl(AclCommand::SetNamedToken { .. }) if !self.acl_duty.supports_names() => {
+                Some(Outcome::Error {
+                    code: agent_state::Refusal::InvalidAcl,
+                    text: NO_TOKEN_NAMES.to_owned(),
+                })
+            }
+            Command::Acl(step) => match (authorizer.invalid(&store, step), step) {
+                (Some(text), _) => Some(Outcome::Error {
+                    code: agent_state::Refusal::InvalidAcl,
+                    text,
+                }),
+                (None, AclCommand::Bootstrap { reset, .. }) => {
+                    *reset = authorizer.reset_index();
+                    return Ok(Admitted::Bootstrap(stamped.encode()));
+                }
+                (None, _) => None,
+            },
+            Command::Prepared(step) => match holder.restore_hidden_token(&store, step)? {
+                true => return Ok(Admitted::Command(stamped.encode())),
+                false => None,
+            },
+            _ => None,
+        };
+        Ok(match outcome {
+            Some(outcome) => Admitted::Refused(outcome),
+            None => Admitted::Command(bytes),
+        })
+    }
+
+    /// Deletes the reset file after an ACL bootstrap, so that it allows only one.
+    pub(in crate::node) fn after_acl_bootstrap(&self) {
+        if let Some(authorizer) = &self.authorizer {
+            authorizer.forget_reset_index();
+        }
+    }
+
+    /// The current state, for a caller who may run the query.
+    pub(in crate::node) fn found(
+        &self,
+        caller: &Caller,
+        query: &Query,
+        last_contact: Duration,
+    ) -> Result<Found, Error> {
+        let known_leader = self.consensus.has_active_leader();
+        self.found_with(caller, query, last_contact, known_leader)
+    }
+
+    /// As [`Server::found`], for a caller who knows whether the leader has a quorum.
+    pub(in crate::node) fn found_with(
+        &self,
+        caller: &Caller,
+        query: &Query,
+        last_contact: Duration,
+        known_leader: bool,
+    ) -> Result<Found, Error> {
+        let store = self.shared.load();
+        let holder = self.holder(&store, caller)?;
+        if let Some(holder) = &holder {
+            holder.check_query(query)?;
+        }
+        Ok(Found::in_state(store, holder, known_leader, last_contact))
+    }
+
+    /// Checks the caller's permission for a query, before a blocking query waits.
+    pub(in crate::node) fn check_query(&self, caller: &Caller, query: &Query) -> Result<(), Error> {
+        match self.holder(&self.shared.load(), caller)? {
+            Some(holder) => Ok(holder.check_query(query)?),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the caller may read the whole catalog, so that nothing is filtered from answers.
+    pub(in crate::node) fn sees_catalog(&self, caller: &Caller) -> bool {
+        match self.holder(&self.shared.load(), caller) {
+            Ok(Some(holder)) => holder.sees_catalog(),
+            Ok(None) => true,
+            Err(_) => false,
+        }
+    }
+
+    /// Checks the caller's permissions for a request other than a read or a proposal.
+    pub(in crate::node) fn check_request(
+        &self,
+        caller: &Caller,
+        request: &Request,
+    ) -> Result<(), Error> {
+        // Clients find the leader with it, also those whose token cannot be resolved at the moment.
+        if matches!(request, Request::Peers | Request::Status { catalog: false }) {
+            return Ok(());
+        }
+        let store = self.shared.load();
+        let Some(holder) = self.holder(&store, caller)? else {
+            return Ok(());
+        };
+        let need = |resource, name: &str, access| Ok(holder.need(resource, name, access)?);
+        match request {
+            Request::RaftConfiguration(_) | Request::Health | Request::Status { .. } => {
+                need(Resource::Operator, "", Access::Read)
+            }
+            Request::RemovePeer(_)
+            | Request::TransferLeader(_)
+            | Request::VerifyState
+            | Request::SetCa(_)
+            | Request::SignIntermediate(_) => need(Resource::Operator, "", Access::Write),
+            Request::RenewSession(id) => match store.session(id) {
+                Some(session) => need(Resource::Session, &session.node, Access::Write),
+                None => Ok(()),
+            },
+            // A snapshot contains all keys and tokens.
+            Request::Save { .. } => need(Resource::Acl, "", Access::Write),
+            Request::UpdateCoordinate(node, _) => need(Resource::Node, node, Access::Write),
+            Request::Keyring { op, .. } => {
+                let access = match op {
+                    KeyringOp::List => Access::Read,
+                    KeyringOp::Install(_) | KeyringOp::Use(_) | KeyringOp::Remove(_) => {
+                        Access::Write
+                    }
+                };
+                need(Resource::Keyring, "", access)
+            }
+            Request::Fire(event) => need(Resource::Event, &event.name, Access::Write),
+            Request::SignLeaf(csr) => match ca::subject_of(csr) {
+                Some(ca::Subject::Service(name)) => need(Resource::Service, &name, Access::Write),
+                Some(ca::Subject::Agent(name)) => need(Resource::Node, &name, Access::Write),
+                // An invalid request is refused when it is signed.
+                None => Ok(()),
+            },
+            // Checked elsewhere, allowed to everybody, or used between servers.
+            Request::Propose(_)
+            | Request::Read(..)
+            | Request::InDatacenter { .. }
+            | Request::WithToken { .. }
+            | Request::TokenRules(_)
+            | Request::Peers
+            | Request::Datacenters
+            | Request::Promise(_)
+            | Request::Release(_)
+            | Request::Confirm(_)
+            | Request::HasRoom
+            | Request::StateCheck { .. }
+            | Request::Login(_)
+            | Request::Oidc(_)
+            | Request::Logout
+            | Request::ReplicationStatus
+            | Request::ReadIndex { .. }
+            | Request::SnapshotPiece { .. } => Ok(()),
+        }
+    }
+}
+
+fn new_resolver(settings: &crate::config::Acl, datacenter: &str) -> Resolver {
+    let crate::config::Acl {
+        default_policy,
+        enable_key_list_policy,
+        ..
+    } = settings;
+    Resolver::new(*default_policy, *enable_key_list_policy, datacenter)
+}

@@ -1,0 +1,200 @@
+//! Gossip encryption keys: lists and changes them on all members of all pools.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use tokio::time::Instant;
+
+use crate::node::limits::Operation;
+use crate::node::{Error, Node};
+use crate::rpc::{Answer, PoolKeys, Request};
+use agent_gossip::{Gossip, KeyringOp, Member, Status};
+
+/// Most members that are asked at the same time.
+const CONCURRENT_REQUESTS_MAX: usize = 32;
+
+/// Timeout of the request to another datacenter.
+const DATACENTER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+
+impl PoolKeys {
+    /// Combines the answers of the members of one pool.
+    fn of(
+        wan: bool,
+        datacenter: &str,
+        answers: impl IntoIterator<Item = (String, Result<Vec<String>, String>)>,
+    ) -> Self {
+        let mut pool = Self {
+            wan,
+            datacenter: datacenter.to_owned(),
+            ..Self::default()
+        };
+        for (name, answer) in answers {
+            pool.nodes += 1;
+            match answer {
+                Err(error) => drop(pool.errors.insert(name, error)),
+                Ok(keys) => {
+                    if let Some(primary) = keys.first() {
+                        *pool.primary.entry(primary.clone()).or_default() += 1;
+                    }
+                    for key in keys {
+                        *pool.keys.entry(key).or_default() += 1;
+                    }
+                }
+            }
+        }
+        pool
+    }
+
+    /// Why an operation must not be applied to this pool, judged by its members' current keys.
+    fn refusal(&self, op: &KeyringOp) -> Option<String> {
+        let has =
+            |keys: &BTreeMap<String, usize>, key: &str| keys.get(key.trim()).copied().unwrap_or(0);
+        match op {
+            KeyringOp::List | KeyringOp::Install(_) => None,
+            KeyringOp::Use(key) => {
+                let lacking = self.nodes - has(&self.keys, &key.0);
+                (lacking > 0).then(|| {
+                    format!(
+                        "Requested key is not in the keyring of {lacking} nodes: install it first"
+                    )
+                })
+            }
+            KeyringOp::Remove(key) => {
+                let users = has(&self.primary, &key.0);
+                (users > 0).then(|| {
+                    format!("Removing the primary key is not allowed: {users} nodes use it")
+                })
+            }
+        }
+    }
+}
+
+impl Node {
+    /// Lists or changes the keys of all members of all pools; with `own_only`, in this datacenter only.
+    ///
+    /// All members are asked for their keys first, and nothing is changed if one of them cannot apply the change.
+    /// Members that did not answer are listed in the result.
+    ///
+    /// # Errors
+    /// If no server is reachable, or the token lacks the permission.
+    pub async fn keyring(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, Error> {
+        self.check_rate_limit(|| Operation::KEYRING)?;
+        // The requests to other servers belong to this request, which has been counted.
+        self.clone()
+            .without_rate_limits()
+            .change_keys(op, own_only)
+            .await
+    }
+
+    async fn change_keys(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, Error> {
+        let request = Request::Keyring {
+            op: op.clone(),
+            own_only,
+        };
+        if let Some(datacenter) = &self.remote_datacenter {
+            let deadline = Instant::now() + DATACENTER_TIMEOUT;
+            return keys_of(
+                self.ask_datacenter(datacenter, || request.clone(), deadline)
+                    .await?,
+            );
+        }
+        let Some(server) = &self.inner.server else {
+            return keys_of(self.ask_servers(&request).await?);
+        };
+        server.check_request(&self.caller, &request)?;
+        if matches!(op, KeyringOp::List | KeyringOp::Install(_)) {
+            return Ok(self.ask_all(&op, own_only).await);
+        }
+        let mut found = self.ask_all(&KeyringOp::List, own_only).await;
+        let mut refused = false;
+        for pool in &mut found {
+            if let Some(why) = pool.refusal(&op) {
+                pool.errors.insert("all".to_owned(), why);
+            }
+            refused |= !pool.errors.is_empty();
+        }
+        match refused {
+            true => Ok(found),
+            false => Ok(self.ask_all(&op, own_only).await),
+        }
+    }
+
+    async fn ask_all(&self, op: &KeyringOp, own_only: bool) -> Vec<PoolKeys> {
+        let own = &self.inner.config.datacenter;
+        let mut pools = Vec::new();
+        if let Some(wan) = &self.inner.wan
+            && !own_only
+        {
+            let answers = ask_pool(&wan.gossip, op).await;
+            pools.push(PoolKeys::of(true, own, answers));
+        }
+        let answers = ask_pool(&self.inner.gossip, op).await;
+        pools.push(PoolKeys::of(false, own, answers));
+        if own_only {
+            return pools;
+        }
+        let others = self.datacenters().await.unwrap_or_default();
+        for other in others.into_iter().filter(|other| other.name != *own) {
+            let asked = Box::pin(self.for_datacenter(&other.name).keyring(op.clone(), true)).await;
+            match asked {
+                Ok(theirs) => pools.extend(theirs),
+                Err(error) => pools.push(PoolKeys::of(
+                    false,
+                    &other.name,
+                    [(other.name.clone(), Err(error.to_string()))],
+                )),
+            }
+        }
+        pools
+    }
+}
+
+fn keys_of(answer: Answer) -> Result<Vec<PoolKeys>, Error> {
+    match answer {
+        Answer::Keyring(pools) => Ok(pools),
+        _ => Err(Error::Unknown),
+    }
+}
+
+async fn ask_pool(gossip: &Gossip, op: &KeyringOp) -> Vec<(String, Result<Vec<String>, String>)> {
+    let alive = |member: &Arc<Member>| member.status == Status::Alive;
+    let members = gossip.members().into_iter().filter(alive);
+    let asked = members.map(|member| async move {
+        let answers = gossip.change_keys_of(&member, op).await;
+        (member.name.clone(), answers)
+    });
+    let mut answers: Vec<_> = futures::stream::iter(asked)
+        .buffer_unordered(CONCURRENT_REQUESTS_MAX)
+        .collect()
+        .await;
+    answers.sort_by(|one, other| one.0.cmp(&other.0));
+    answers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use agent_gossip::KeyText;
+
+    #[test]
+    fn a_key_change_is_refused_if_one_member_cannot_apply_it() {
+        let ring = |keys: &[&str]| Ok(keys.iter().map(|key| (*key).to_owned()).collect());
+        let pool = PoolKeys::of(
+            false,
+            "dc1",
+            [
+                ("a".to_owned(), ring(&["old", "new"])),
+                ("b".to_owned(), ring(&["old"])),
+            ],
+        );
+        assert_eq!((pool.keys["old"], pool.keys["new"]), (2, 1));
+        assert_eq!((pool.primary["old"], pool.nodes), (2, 2));
+        let op = |op: fn(KeyText) -> KeyringOp, key: &str| op(KeyText(key.to_owned()));
+        assert!(pool.refusal(&op(KeyringOp::Use, "new")).is_some());
+        assert!(pool.refusal(&op(KeyringOp::Use, "old")).is_none());
+        assert!(pool.refusal(&op(KeyringOp::Remove, "old")).is_some());
+        assert!(pool.refusal(&op(KeyringOp::Remove, "new")).is_none());
+        assert!(pool.refusal(&op(KeyringOp::Install, "x")).is_none());
+    }
+}

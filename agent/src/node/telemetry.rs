@@ -1,0 +1,5 @@
+//! What a node reports about itself: `info` and metrics.
+
+pub(super) mod gauges;
+pub(super) mod info;
+pub(super) mod member_metrics;
