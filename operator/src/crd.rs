@@ -448,6 +448,20 @@ pub struct ConsulClusterSpec {
     pub hibernate: bool,
 }
 
+impl ConsulCluster {
+    /// Owner reference, so that Kubernetes deletes an object with this cluster.
+    pub(crate) fn owner_reference(&self) -> serde_json::Value {
+        serde_json::json!({
+            "apiVersion": "consulcluster.dev/v1alpha1",
+            "kind": "ConsulCluster",
+            "name": self.metadata.name,
+            "uid": self.metadata.uid,
+            "controller": true,
+            "blockOwnerDeletion": true,
+        })
+    }
+}
+
 impl ConsulClusterSpec {
     /// Whether the servers have a PodDisruptionBudget.
     pub fn has_disruption_budget(&self) -> bool {

@@ -5,8 +5,8 @@
 //! the design.
 //!
 //! A module only depends on those above it:
-//! - `crd`: the custom resources
 //! - `names`: names and labels of Kubernetes objects
+//! - `crd`: the custom resources
 //! - `agent_config`: the configuration that a spec gives to agents
 //! - `pods`: what the spec says about all pods
 //! - `observe`: the observed state

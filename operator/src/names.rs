@@ -3,10 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
-
-use crate::crd::ConsulCluster;
-
 /// Field manager of all writes, and value of the `managed-by` label.
 pub(crate) const MANAGER: &str = "consul-operator";
 /// Label: name of the ConsulCluster that an object belongs to.
@@ -212,18 +208,6 @@ pub(crate) fn pods(cluster: &str, role: &str) -> BTreeMap<String, String> {
     [(CLUSTER, cluster), (ROLE, role)]
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into()
-}
-
-/// Owner reference, so that Kubernetes deletes the object with its cluster.
-pub(crate) fn owner(cluster: &ConsulCluster) -> Value {
-    json!({
-        "apiVersion": "consulcluster.dev/v1alpha1",
-        "kind": "ConsulCluster",
-        "name": cluster.metadata.name,
-        "uid": cluster.metadata.uid,
-        "controller": true,
-        "blockOwnerDeletion": true,
-    })
 }
 
 #[cfg(test)]

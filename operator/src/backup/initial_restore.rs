@@ -92,7 +92,7 @@ pub(crate) fn decide(
             "name": name,
             "namespace": cluster.metadata.namespace,
             "labels": names::labels(own),
-            "ownerReferences": [names::owner(cluster)],
+            "ownerReferences": [cluster.owner_reference()],
         },
         "spec": {"cluster": own, "source": cluster.spec.restore_from},
     });

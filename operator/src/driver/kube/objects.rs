@@ -174,7 +174,7 @@ impl Kind {
                 "name": name,
                 "namespace": cluster.metadata.namespace,
                 "labels": names::labels(own),
-                "ownerReferences": [names::owner(cluster)],
+                "ownerReferences": [cluster.owner_reference()],
             },
         })
     }

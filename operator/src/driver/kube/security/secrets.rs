@@ -294,7 +294,7 @@ impl Kube {
         match (retain.when_deleted, owners.iter().any(is_cluster)) {
             (Retention::Retain, true) => owners.retain(|owner| !is_cluster(owner)),
             (Retention::Delete, false) if owners.is_empty() && volumes_follow => {
-                owners.push(serde_json::from_value(json!(names::owner(&self.cluster)))?);
+                owners.push(serde_json::from_value(self.cluster.owner_reference())?);
             }
             _ => return Ok(()),
         }
