@@ -10,7 +10,6 @@ mod clients;
 mod cluster_state;
 mod data_copy;
 mod desired;
-mod explain;
 mod external_access;
 mod federation;
 mod foreign_volumes;
@@ -25,19 +24,20 @@ mod refusal;
 mod reload;
 pub mod safety;
 mod step;
+mod text;
 
 use crate::observe::Observed;
 
 pub use cluster_state::{ClusterState, Leader};
 pub(crate) use desired::hash;
 pub use desired::{Desired, MAX_SERVERS, Mode, Slot};
-pub use explain::explain;
 pub(crate) use federation::FEDERATED;
 pub use federation::FederationCheck;
 pub use health::RaisedAlarm;
 pub use overdue::{explained, overdue};
 pub use refusal::{Refusal, RefusedObjects, STEPS_PER_OBSERVATION_MAX, after_refusal};
 pub use step::{KeepReason, Launch, QuorumRecovery, RecoveryOffer, Stall, Step, Waiting};
+pub use text::explain;
 
 /// Failed starts in a row after which the operator stalls instead of trying again.
 pub const MAX_FAILED_STARTS: u32 = 3;

@@ -3,8 +3,6 @@
 //! After that nothing here depends on the primary: a secondary datacenter serves, heals and is updated
 //! without it.
 
-use std::fmt::{self, Display, Formatter};
-
 use serde::{Deserialize, Serialize};
 
 use super::cluster_state::ClusterState;
@@ -105,58 +103,4 @@ fn locked_out(state: &ClusterState<'_>) -> Option<Step> {
 
 fn wait(check: FederationCheck) -> Option<Step> {
     Some(Step::Wait(Waiting::Federation(check)))
-}
-
-impl FederationCheck {
-    /// What to do if it does not pass.
-    pub(super) fn remedy(&self) -> &'static str {
-        match self {
-            FederationCheck::Join(_) => {
-                "check that the servers reach these addresses with TCP and UDP, or export the Secret again if they have changed"
-            }
-            FederationCheck::Members | FederationCheck::Server(_) => {
-                "check that all servers reach each other's external addresses on port 8302, with TCP and UDP"
-            }
-            FederationCheck::Request(_) => {
-                "check that the servers reach those of the primary on port 8300, and that the primary has a leader"
-            }
-            FederationCheck::Replication(_) => {
-                "check that the primary still has the replication token and its policy, and read the leader's log"
-            }
-            FederationCheck::Certificates => {
-                "see status.security.message: every other datacenter has to trust the new CA first"
-            }
-        }
-    }
-}
-
-impl Display for FederationCheck {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            FederationCheck::Members => f.write_str("the leader has not listed the WAN pool yet"),
-            FederationCheck::Join(addresses) => write!(
-                f,
-                "joining the primary datacenter at {}",
-                addresses.join(", ")
-            ),
-            FederationCheck::Request(error) => {
-                write!(f, "a request to the primary datacenter fails: {error}")
-            }
-            FederationCheck::Replication(None) => {
-                f.write_str("the ACLs of the primary datacenter are not replicated yet")
-            }
-            FederationCheck::Replication(Some(error)) => {
-                write!(
-                    f,
-                    "the ACLs of the primary datacenter are not replicated: {error}"
-                )
-            }
-            FederationCheck::Server(server) => {
-                write!(f, "{server} is not alive in the WAN pool yet")
-            }
-            FederationCheck::Certificates => f.write_str(
-                "the exported certificates are being replaced by those of this datacenter's own CA",
-            ),
-        }
-    }
 }

@@ -1,7 +1,5 @@
 //! Checks whether a server may be stopped now. The reason against it carries the numbers.
 
-use std::fmt::{self, Display, Formatter};
-
 use serde::{Deserialize, Serialize};
 
 use super::cluster_state::ClusterState;
@@ -54,40 +52,6 @@ pub enum Unsafe {
         /// Required uptime in seconds.
         needed_seconds: u64,
     },
-}
-
-impl Display for Unsafe {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Unsafe::NoLeader { server } => {
-                write!(f, "{server} cannot be stopped: there is no leader")
-            }
-            Unsafe::OtherDown { server, other } => {
-                write!(
-                    f,
-                    "{server} cannot be stopped until {other} is a caught-up voter again"
-                )
-            }
-            Unsafe::QuorumAtRisk {
-                server,
-                voters,
-                caught_up,
-                needed,
-            } => write!(
-                f,
-                "{server} cannot be stopped: {caught_up} caught-up voters would remain, {needed} of {voters} are needed"
-            ),
-            Unsafe::TooSoon {
-                server,
-                other,
-                uptime_seconds,
-                needed_seconds,
-            } => write!(
-                f,
-                "{server} cannot be stopped before {other} has been running for {needed_seconds} s, now {uptime_seconds} s"
-            ),
-        }
-    }
 }
 
 /// Safety rule 4: one server at a time, and only while the others keep a quorum of caught-up

@@ -1,6 +1,6 @@
 //! Reasons for the steps, for `operator plan` and the log.
 
-use super::{Step, Waiting};
+use crate::plan::{Step, Waiting};
 
 /// Why this step is the next one.
 pub fn explain(step: &Step) -> &'static str {

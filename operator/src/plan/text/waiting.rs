@@ -1,0 +1,152 @@
+//! What the operator waits for, and what to do if that takes too long.
+
+use std::fmt::{self, Display, Formatter};
+
+use crate::plan::safety::Unsafe;
+use crate::plan::{FederationCheck, Waiting};
+
+impl Display for Waiting {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Waiting::Paused => f.write_str("spec.paused is true"),
+            Waiting::PausedBefore(kind) => write!(f, "spec.updatePolicy.pauseBefore is {kind:?}"),
+            Waiting::Answer(agent) => write!(f, "{agent} does not respond yet"),
+            Waiting::Start { client, error } => write!(f, "{client} does not start: {error}"),
+            Waiting::Leader => f.write_str("there is no leader yet"),
+            Waiting::Peer(server) => write!(f, "the leader has not added {server} as a peer yet"),
+            Waiting::Voters {
+                have,
+                want,
+                missing,
+            } => write!(f, "{have} of {want} voters, {missing} is not one yet"),
+            Waiting::Replication { server, behind } => {
+                write!(f, "{server} is {behind} log entries behind the leader")
+            }
+            Waiting::NotReady { server, reason } => write!(f, "{server} is not ready: {reason}"),
+            Waiting::Token { server, error } => {
+                write!(f, "{server} does not accept the operator's token: {error}")
+            }
+            Waiting::Exit(agent) => write!(f, "{agent} is stopping"),
+            Waiting::FlagInGossip { server, seen_by } => {
+                write!(
+                    f,
+                    "{seen_by} still sees the bootstrap tag of {server} in gossip"
+                )
+            }
+            Waiting::Death(server) => {
+                write!(f, "{server} is dead, but gossip has not detected it yet")
+            }
+            Waiting::Member(client) => write!(f, "{client} is not a member yet"),
+            Waiting::Unsafe(why) => write!(f, "{why}"),
+            Waiting::ImageCheck(image) => {
+                write!(f, "the image {image} is not checked yet")
+            }
+            Waiting::Resize { server, reason } => {
+                write!(f, "{server} is not resized yet: {reason}")
+            }
+            Waiting::Backup(name) => {
+                write!(f, "{name} is running, and the agents are stopped after it")
+            }
+            Waiting::Copy { from, problem } => {
+                write!(f, "the data of the cluster at {from} is being copied")?;
+                match problem.is_empty() {
+                    true => Ok(()),
+                    false => write!(f, ": {problem}"),
+                }
+            }
+            Waiting::Federation(check) => write!(f, "{check}"),
+            Waiting::Address(why) => f.write_str(why),
+            Waiting::Hibernation(agent) => {
+                write!(f, "{agent} is stopping, as spec.hibernate requests")
+            }
+        }
+    }
+}
+
+impl Display for Unsafe {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Unsafe::NoLeader { server } => {
+                write!(f, "{server} cannot be stopped: there is no leader")
+            }
+            Unsafe::OtherDown { server, other } => {
+                write!(
+                    f,
+                    "{server} cannot be stopped until {other} is a caught-up voter again"
+                )
+            }
+            Unsafe::QuorumAtRisk {
+                server,
+                voters,
+                caught_up,
+                needed,
+            } => write!(
+                f,
+                "{server} cannot be stopped: {caught_up} caught-up voters would remain, {needed} of {voters} are needed"
+            ),
+            Unsafe::TooSoon {
+                server,
+                other,
+                uptime_seconds,
+                needed_seconds,
+            } => write!(
+                f,
+                "{server} cannot be stopped before {other} has been running for {needed_seconds} s, now {uptime_seconds} s"
+            ),
+        }
+    }
+}
+
+impl FederationCheck {
+    /// What to do if it does not pass.
+    pub(in crate::plan) fn remedy(&self) -> &'static str {
+        match self {
+            FederationCheck::Join(_) => {
+                "check that the servers reach these addresses with TCP and UDP, or export the Secret again if they have changed"
+            }
+            FederationCheck::Members | FederationCheck::Server(_) => {
+                "check that all servers reach each other's external addresses on port 8302, with TCP and UDP"
+            }
+            FederationCheck::Request(_) => {
+                "check that the servers reach those of the primary on port 8300, and that the primary has a leader"
+            }
+            FederationCheck::Replication(_) => {
+                "check that the primary still has the replication token and its policy, and read the leader's log"
+            }
+            FederationCheck::Certificates => {
+                "see status.security.message: every other datacenter has to trust the new CA first"
+            }
+        }
+    }
+}
+
+impl Display for FederationCheck {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            FederationCheck::Members => f.write_str("the leader has not listed the WAN pool yet"),
+            FederationCheck::Join(addresses) => write!(
+                f,
+                "joining the primary datacenter at {}",
+                addresses.join(", ")
+            ),
+            FederationCheck::Request(error) => {
+                write!(f, "a request to the primary datacenter fails: {error}")
+            }
+            FederationCheck::Replication(None) => {
+                f.write_str("the ACLs of the primary datacenter are not replicated yet")
+            }
+            FederationCheck::Replication(Some(error)) => {
+                write!(
+                    f,
+                    "the ACLs of the primary datacenter are not replicated: {error}"
+                )
+            }
+            FederationCheck::Server(server) => {
+                write!(f, "{server} is not alive in the WAN pool yet")
+            }
+            FederationCheck::Certificates => f.write_str(
+                "the exported certificates are being replaced by those of this datacenter's own CA",
+            ),
+        }
+    }
+}
