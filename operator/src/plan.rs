@@ -34,7 +34,7 @@ pub use desired::{Desired, MAX_SERVERS, Mode, Slot};
 pub(crate) use federation::FEDERATED;
 pub use federation::FederationCheck;
 pub use health::RaisedAlarm;
-pub use overdue::{explained, overdue};
+pub use overdue::overdue;
 pub use refusal::{Refusal, RefusedObjects, STEPS_PER_OBSERVATION_MAX, after_refusal};
 pub use step::{KeepReason, Launch, QuorumRecovery, RecoveryOffer, Stall, Step, Waiting};
 pub use text::explain;

@@ -10,7 +10,7 @@ use crate::crd::{
     condition,
 };
 use crate::observe::{BootstrapState, GossipStatus, Observed, RaftRole};
-use crate::plan::{ClusterState, Desired, Slot, Stall, Step, Waiting, explained};
+use crate::plan::{ClusterState, Desired, Slot, Stall, Step, Waiting};
 use crate::problem::Problem;
 
 /// The status for this observation and step.
@@ -45,7 +45,7 @@ pub(crate) fn status(
     ConsulClusterStatus {
         observed_generation: generation,
         phase: Some(phase(&state, step)),
-        message: Some(described(step, observed)),
+        message: Some(step.describe(observed)),
         cluster_id: before.cluster_id.or(recorded),
         replaced_cluster_id: before.replaced_cluster_id,
         bootstrap_server: before.bootstrap_server.or(reserved),
@@ -104,18 +104,6 @@ pub(crate) fn add_problems(
         status.message = Some(message);
     }
     status.conditions.push(found);
-}
-
-/// The text of a step, with the reason why an agent does not respond.
-fn described(step: &Step, observed: &Observed) -> String {
-    match step {
-        Step::Wait(waiting) => {
-            let short = waiting.to_string();
-            step.to_string()
-                .replacen(&short, &explained(waiting, observed), 1)
-        }
-        other => other.to_string(),
-    }
 }
 
 fn count(number: usize) -> i32 {

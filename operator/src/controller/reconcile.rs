@@ -137,16 +137,7 @@ fn report<'a>(
         // Rejected steps are reported; all other errors are expected to pass.
         let shown = match applied {
             Err(error) if error.is_reported(worker.cache.failures(key)) => {
-                Step::Stalled(Stall::Refused {
-                    step: match step {
-                        Step::Wait(_)
-                        | Step::Steady
-                        | Step::Hibernated { .. }
-                        | Step::Stalled(_) => "apply the Kubernetes objects".to_owned(),
-                        other => other.to_string(),
-                    },
-                    error: error.to_string(),
-                })
+                Step::Stalled(Stall::refused(step, error.to_string()))
             }
             _ => match step {
                 Step::Wait(waiting) => {

@@ -90,15 +90,8 @@ fn locked_out(state: &ClusterState<'_>) -> Option<Step> {
     let federation = &state.observed.federation;
     let primary = state.desired.secondary_of.as_ref()?;
     let is_apart = federation.datacenters.is_some() && federation.alive(primary).is_none();
-    (is_apart && federation.has_other_key).then(|| {
-        Step::Stalled(Stall::Refused {
-            step: format!("join the primary datacenter {primary}"),
-            error: format!(
-                "the exported Secret has another gossip key than the agents: take a snapshot if this datacenter has data, then delete the ConsulCluster, its volume claims and Secret {}, and create it again",
-                crate::names::cluster_secrets(&state.desired.name)
-            ),
-        })
-    })
+    (is_apart && federation.has_other_key)
+        .then(|| Step::Stalled(Stall::other_gossip_key(primary, &state.desired.name)))
 }
 
 fn wait(check: FederationCheck) -> Option<Step> {

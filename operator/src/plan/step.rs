@@ -425,11 +425,11 @@ pub enum Stall {
     /// A wait has lasted too long.
     Overdue {
         /// What is waited for.
-        waiting: String,
+        waiting: Waiting,
+        /// Why the awaited agent does not respond. Empty if that is unknown, or the wait is for something else.
+        silence: String,
         /// The limit.
         minutes: u32,
-        /// What to do.
-        remedy: String,
     },
     /// The platform rejected a step.
     Refused {

@@ -7,8 +7,19 @@ mod waiting;
 use std::fmt::{self, Display, Formatter};
 
 use super::{Launch, Step};
+use crate::observe::Observed;
 
 pub use explain::explain;
+
+impl Step {
+    /// The text of the step, with the reason why an awaited agent does not respond.
+    pub(crate) fn describe(&self, observed: &Observed) -> String {
+        match self {
+            Step::Wait(waiting) => format!("wait: {}", waiting.describe(observed)),
+            other => other.to_string(),
+        }
+    }
+}
 
 impl Display for Launch {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

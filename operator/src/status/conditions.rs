@@ -9,7 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::{alarms, foreign, stall_reason};
 use crate::crd::condition;
 use crate::observe::{BootstrapState, GossipStatus};
-use crate::plan::{ClusterState, FEDERATED, Slot, Step, Waiting, explained};
+use crate::plan::{ClusterState, FEDERATED, Slot, Step, Waiting};
 use crate::problem::Problem;
 
 /// Status, reason and message of a condition.
@@ -147,7 +147,7 @@ fn reconciling(state: &ClusterState<'_>, step: &Step) -> ConditionValue {
         Step::Steady => no("UpToDate", "the cluster matches the spec"),
         Step::Hibernated { .. } => no(condition::HIBERNATED, step.to_string()),
         Step::Stalled(stall) => no("Stalled", stall.to_string()),
-        Step::Wait(waiting) => yes("Waiting", explained(waiting, state.observed)),
+        Step::Wait(waiting) => yes("Waiting", waiting.describe(state.observed)),
         other => yes("Step", other.to_string()),
     }
 }

@@ -2,7 +2,32 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use crate::plan::{KeepReason, RecoveryOffer, Stall};
+use crate::names;
+use crate::plan::{KeepReason, RecoveryOffer, Stall, Step};
+
+impl Stall {
+    /// The platform rejected a request during this step.
+    pub(crate) fn refused(step: &Step, error: String) -> Self {
+        let step = match step {
+            Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {
+                "apply the Kubernetes objects".to_owned()
+            }
+            other => other.to_string(),
+        };
+        Stall::Refused { step, error }
+    }
+
+    /// The agents of a secondary datacenter lack the gossip key of the primary.
+    pub(in crate::plan) fn other_gossip_key(primary: &str, cluster: &str) -> Self {
+        Stall::Refused {
+            step: format!("join the primary datacenter {primary}"),
+            error: format!(
+                "the exported Secret has another gossip key than the agents: take a snapshot if this datacenter has data, then delete the ConsulCluster, its volume claims and Secret {}, and create it again",
+                names::cluster_secrets(cluster)
+            ),
+        }
+    }
+}
 
 impl Display for RecoveryOffer {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -138,11 +163,14 @@ impl Display for Stall {
             Stall::NodeLost { server, remedy } => write!(f, "{server} is lost: {remedy}"),
             Stall::Overdue {
                 waiting,
+                silence,
                 minutes,
-                remedy,
-            } => {
-                write!(f, "for more than {minutes} min, {waiting}; {remedy}")
-            }
+            } => write!(
+                f,
+                "for more than {minutes} min, {}; {}",
+                waiting.with_silence(silence),
+                waiting.remedy()
+            ),
             Stall::Refused { step, error } => write!(f, "cannot {step}: {error}"),
             Stall::StartFails {
                 agent,

@@ -2,8 +2,59 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use crate::observe::Observed;
 use crate::plan::safety::Unsafe;
 use crate::plan::{FederationCheck, Waiting};
+
+impl Waiting {
+    /// The text of the wait, with the reason why an agent does not respond.
+    pub(crate) fn describe(&self, observed: &Observed) -> String {
+        self.with_silence(self.silence(observed))
+    }
+
+    pub(super) fn with_silence(&self, silence: &str) -> String {
+        match silence {
+            "" => self.to_string(),
+            why => format!("{self}: {why}"),
+        }
+    }
+
+    /// What to do when the wait is overdue.
+    pub(super) fn remedy(&self) -> &'static str {
+        match self {
+            Waiting::Token { .. } => {
+                "create the token of Secret NAME-security in the cluster, or store a valid management token under its key \"token\"; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary"
+            }
+            Waiting::Answer(_) => {
+                "inspect its pod with kubectl describe pod, and check that no NetworkPolicy blocks the operator"
+            }
+            Waiting::Exit(_) | Waiting::Hibernation(_) => {
+                "check with kubectl describe pod what blocks the termination of its pod, such as a finalizer or its node"
+            }
+            Waiting::Leader
+            | Waiting::Peer(_)
+            | Waiting::Voters { .. }
+            | Waiting::FlagInGossip { .. }
+            | Waiting::Member(_)
+            | Waiting::Death(_) => {
+                "check that the agents can reach each other on ports 8300 and 8301, and read the servers' logs"
+            }
+            Waiting::Start { .. } | Waiting::NotReady { .. } => "read its log with kubectl logs",
+            Waiting::Federation(check) => check.remedy(),
+            Waiting::Address(_) => {
+                "check the controller of the load balancers, or change spec.externalAccess"
+            }
+            Waiting::Resize { .. } => "free up resources on its node, or revert spec.resources",
+            Waiting::Replication { .. } => "check its disk and network, and read its log",
+            Waiting::Unsafe(_)
+            | Waiting::Paused
+            | Waiting::PausedBefore(_)
+            | Waiting::Backup(_)
+            | Waiting::Copy { .. }
+            | Waiting::ImageCheck(_) => "see kubectl consulcluster status",
+        }
+    }
+}
 
 impl Display for Waiting {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -99,7 +150,7 @@ impl Display for Unsafe {
 
 impl FederationCheck {
     /// What to do if it does not pass.
-    pub(in crate::plan) fn remedy(&self) -> &'static str {
+    fn remedy(&self) -> &'static str {
         match self {
             FederationCheck::Join(_) => {
                 "check that the servers reach these addresses with TCP and UDP, or export the Secret again if they have changed"
