@@ -17,7 +17,8 @@ pub(crate) mod snapshot;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
-use crate::crd::{ConsulCluster, JobPhase, Phase, condition};
+use crate::crd::condition::{self, State};
+use crate::crd::{ConsulCluster, JobPhase, Phase};
 use crate::problem::find_foreign;
 
 /// Label: name of the schedule that created the object.
@@ -104,22 +105,11 @@ fn conditions(
     generation: Option<i64>,
     now: Timestamp,
 ) -> Vec<Condition> {
-    let (ready, reconciling, stalled) = match summary.phase {
-        JobPhase::Completed => ("True", "False", "False"),
-        JobPhase::Failed => ("False", "False", "True"),
-        JobPhase::Pending | JobPhase::Running => ("False", "True", "False"),
+    let state = match summary.phase {
+        JobPhase::Completed => State::Ready,
+        JobPhase::Failed => State::Stalled,
+        JobPhase::Pending | JobPhase::Running => State::Reconciling,
     };
-    let one = |name: &str, status: &str| Condition {
-        type_: name.to_owned(),
-        status: status.to_owned(),
-        reason: summary.reason.to_owned(),
-        message: summary.message.clone(),
-        observed_generation: generation,
-        last_transition_time: condition::transition_time(before, name, status, now),
-    };
-    vec![
-        one(condition::READY, ready),
-        one(condition::RECONCILING, reconciling),
-        one(condition::STALLED, stalled),
-    ]
+    let (reason, message) = (summary.reason, &summary.message);
+    condition::with_reason(state.conditions(), reason, message, before, generation, now)
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::{Blocker, Failure};
-use crate::crd::{CatalogSyncSummary, ConsulCatalogSyncStatus, condition};
+use crate::crd::condition::{self, State};
+use crate::crd::{CatalogSyncSummary, ConsulCatalogSyncStatus};
 
 /// Lag that changes no condition. It covers a restart of the operator or of a Consul server.
 const LAG_SECONDS_TOLERATED: f64 = 10.0;
@@ -74,38 +75,22 @@ pub fn status(
             "Kubernetes and the catalog are in sync".to_owned(),
         ),
     };
-    let conditions = [
-        (condition::READY, blocker.is_none()),
-        (condition::SYNCED, blocker.is_none() && failed.is_empty()),
-        (
-            condition::RECONCILING,
-            blocker.is_some() && stalled.is_none(),
-        ),
-        (condition::STALLED, stalled.is_some()),
-    ];
-    let condition = |(name, holds): (&str, bool)| {
-        let status = if holds { "True" } else { "False" };
-        Condition {
-            type_: name.to_owned(),
-            status: status.to_owned(),
-            reason: reason.to_owned(),
-            message: message.clone(),
-            observed_generation: generation,
-            last_transition_time: condition::transition_time(
-                &before.conditions,
-                name,
-                status,
-                whole_seconds(now),
-            ),
-        }
+    let state = match (stalled, blocker) {
+        (Some(_), _) => State::Stalled,
+        (None, Some(_)) => State::Reconciling,
+        (None, None) => State::Ready,
     };
+    let [ready, reconciling, stalled] = state.conditions();
+    let synced = (condition::SYNCED, blocker.is_none() && failed.is_empty());
+    let holding = [ready, synced, reconciling, stalled];
+    let (old, time) = (&before.conditions, whole_seconds(now));
     let number = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let count = |progress: Option<&Progress>, before: i64| {
         progress.map_or(0, |progress| progress.count.map_or(before, number))
     };
     ConsulCatalogSyncStatus {
         observed_generation: generation,
-        conditions: conditions.map(condition).into(),
+        conditions: condition::with_reason(holding, reason, &message, old, generation, time),
         instances: count(to_consul, before.instances),
         services: count(to_kubernetes, before.services),
         failed: number(failed.len()),

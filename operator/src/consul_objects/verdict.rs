@@ -78,27 +78,15 @@ pub(crate) fn conditions(
     generation: i64,
     now: Timestamp,
 ) -> Vec<Condition> {
-    let text = |is: bool| if is { "True" } else { "False" };
-    let synced = text(verdict.state == State::Synced);
-    let all = [
-        (condition::SYNCED, synced),
-        // For tools that follow the kstatus convention.
-        (condition::READY, synced),
-        (
-            condition::RECONCILING,
-            text(verdict.state == State::Waiting),
-        ),
-        (condition::STALLED, text(verdict.is_problem())),
-    ];
-    let one = |(name, status): (&str, &str)| Condition {
-        type_: name.to_owned(),
-        status: status.to_owned(),
-        reason: verdict.reason.to_owned(),
-        message: verdict.message.clone(),
-        observed_generation: Some(generation),
-        last_transition_time: condition::transition_time(before, name, status, now),
+    let state = match verdict.state {
+        State::Synced => condition::State::Ready,
+        State::Waiting => condition::State::Reconciling,
+        State::Refused | State::Stalled => condition::State::Stalled,
     };
-    all.into_iter().map(one).collect()
+    let synced = (condition::SYNCED, verdict.state == State::Synced);
+    let all = [synced].into_iter().chain(state.conditions());
+    let (reason, message) = (verdict.reason, &verdict.message);
+    condition::with_reason(all, reason, message, before, Some(generation), now)
 }
 
 /// Time until the next look. What may pass by itself is looked at soon, and later if it takes long.

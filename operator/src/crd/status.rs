@@ -40,6 +40,48 @@ pub mod condition {
         conditions.any(|found| found.type_ == name && found.status == "True")
     }
 
+    /// How far a resource is, in the terms of kstatus.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub(crate) enum State {
+        Ready,
+        Reconciling,
+        Stalled,
+    }
+
+    impl State {
+        /// The conditions for kstatus, and whether each holds.
+        pub(crate) fn conditions(self) -> [(&'static str, bool); 3] {
+            [
+                (READY, self == State::Ready),
+                (RECONCILING, self == State::Reconciling),
+                (STALLED, self == State::Stalled),
+            ]
+        }
+    }
+
+    /// Conditions that share one reason and message.
+    pub(crate) fn with_reason(
+        holding: impl IntoIterator<Item = (&'static str, bool)>,
+        reason: &str,
+        message: &str,
+        before: &[Condition],
+        generation: Option<i64>,
+        now: Timestamp,
+    ) -> Vec<Condition> {
+        let one = |(name, holds): (&str, bool)| {
+            let status = if holds { "True" } else { "False" };
+            Condition {
+                type_: name.to_owned(),
+                status: status.to_owned(),
+                reason: reason.to_owned(),
+                message: message.to_owned(),
+                observed_generation: generation,
+                last_transition_time: transition_time(before, name, status, now),
+            }
+        };
+        holding.into_iter().map(one).collect()
+    }
+
     /// Transition time of a condition. It only changes with the status.
     pub(crate) fn transition_time(
         before: &[Condition],
