@@ -146,6 +146,18 @@ fn retry_delay(failures: u32) -> Duration {
     (Duration::from_millis(100) * 2_u32.pow(failures.min(7))).min(Duration::from_secs(5))
 }
 
+/// Repeats an attempt with backoff until it succeeds. The attempt reports its own errors.
+async fn until_ok<T, E, F: Future<Output = Result<T, E>>>(attempt: impl Fn() -> F) -> T {
+    let mut failures = 0;
+    loop {
+        if let Ok(value) = attempt().await {
+            return value;
+        }
+        failures += 1;
+        tokio::time::sleep(retry_delay(failures)).await;
+    }
+}
+
 impl From<kube::Error> for Blocker {
     fn from(error: kube::Error) -> Self {
         match error {

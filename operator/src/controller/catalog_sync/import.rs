@@ -8,6 +8,7 @@ use std::fmt::Debug;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::{DeleteParams, Patch, Preconditions};
 use kube::{Api, Resource};
@@ -19,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::report::Meter;
 use super::task::Task;
 use super::watch::follow;
-use super::{locked, retry_delay};
+use super::{locked, retry_delay, until_ok};
 use crate::catalog_sync::access::label_value;
 use crate::catalog_sync::import::{
     CatalogService, LiveService, LiveSlice, OWNER_LABEL, ObjectKind, Plan, Planner, Verb, Write,
@@ -46,15 +47,8 @@ struct Import<'a> {
 
 /// Runs for ever.
 pub(super) async fn run(task: &Task, owner: &str, meter: &Meter) {
-    let mut failures = 0;
-    let domain = loop {
-        match task.domain().await {
-            Ok(domain) => break domain,
-            Err(blocker) => meter.set_blocker("Consul", Some(blocker)),
-        }
-        failures += 1;
-        tokio::time::sleep(retry_delay(failures)).await;
-    };
+    let report = |blocker| meter.set_blocker("Consul", Some(blocker));
+    let domain = until_ok(|| task.domain().map_err(report)).await;
     let Some(planner) = Planner::new(&task.key, &task.spec, &domain) else {
         return;
     };

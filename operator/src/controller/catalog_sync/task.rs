@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use futures::future::OptionFuture;
+use futures::future::{FutureExt as _, OptionFuture, TryFutureExt as _};
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
 use kube::api::Patch;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
@@ -11,7 +11,7 @@ use serde_json::json;
 use super::connect::Credentials;
 use super::metrics::DIRECTIONS;
 use super::report::Meter;
-use super::{Worker, export, import, locked, report, retry_delay};
+use super::{Worker, export, import, locked, report, until_ok};
 use crate::catalog_sync::access::{owner, target_namespace};
 use crate::catalog_sync::export::Planner;
 use crate::catalog_sync::{Blocker, Key};
@@ -43,15 +43,9 @@ pub(super) async fn run(
     credentials: Arc<Mutex<Option<Credentials>>>,
 ) {
     let api: Api<ConsulCatalogSync> = Api::namespaced(worker.shared.client.clone(), &key.namespace);
-    let mut failures = 0;
-    let object = loop {
-        match api.get_opt(&key.name).await {
-            Ok(Some(object)) => break object,
-            Ok(None) => return,
-            Err(error) => tracing::warn!(sync = %key, %error, "cannot read the ConsulCatalogSync"),
-        }
-        failures += 1;
-        tokio::time::sleep(retry_delay(failures)).await;
+    let show = |error: kube::Error| tracing::warn!(sync = %key, %error, "cannot read the ConsulCatalogSync");
+    let Some(object) = until_ok(|| api.get_opt(&key.name).map_err(show)).await else {
+        return;
     };
     let metrics = &worker.metrics.catalog_sync;
     let meter = |is_on: bool, direction: &str| {
@@ -111,17 +105,11 @@ impl Task {
     where
         F: Future<Output = Result<T, Blocker>>,
     {
-        let mut failures = 0;
-        loop {
-            let result = attempt().await;
+        let show = |result: &Result<T, Blocker>| {
             self.meters()
                 .for_each(|meter| meter.set_blocker("task", result.as_ref().err().cloned()));
-            if let Ok(value) = result {
-                return value;
-            }
-            failures += 1;
-            tokio::time::sleep(retry_delay(failures)).await;
-        }
+        };
+        until_ok(|| attempt().inspect(show)).await
     }
 
     /// Removes what a former spec has left, and records where this one writes before it does, so that
