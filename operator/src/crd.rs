@@ -65,8 +65,8 @@ pub use spec::{
     SecretRef, Storage, Tls, TlsMode, UpdatePolicy,
 };
 pub use status::{
-    BootstrapRecord, ConsulClusterStatus, Copied, CopiedKind, Foreign, LastBackup, MemberRole,
-    MemberStatus, Phase, Restored, Security, Stage, condition,
+    Alarm, BootstrapRecord, ConsulClusterStatus, Copied, CopiedKind, Foreign, LastBackup,
+    MemberRole, MemberStatus, Phase, Remedy, Restored, Security, Stage, condition,
 };
 pub use validate::{Invalid, Warning, validate, warnings, warnings_local};
 

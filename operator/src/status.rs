@@ -10,7 +10,7 @@ use crate::crd::{
     condition,
 };
 use crate::observe::{BootstrapState, GossipStatus, Observed, RaftRole};
-use crate::plan::{ClusterState, Desired, Slot, Stall, Step, Waiting};
+use crate::plan::{ClusterState, Desired, Slot, Step, Waiting};
 use crate::problem::Problem;
 
 /// The status for this observation and step.
@@ -27,7 +27,12 @@ pub(crate) fn status(
     let state = ClusterState::new(desired, observed);
     let before = cluster.status.clone().unwrap_or_default();
     let generation = cluster.metadata.generation;
-    let conditions = conditions::conditions(&state, step, &before.conditions, now, generation);
+    let (alarms, mut remedies) = alarms::alarms(&state);
+    if let Step::Stalled(stall) = step {
+        remedies.splice(..0, stall.remedy());
+    }
+    let conditions =
+        conditions::conditions(&state, step, &alarms, &before.conditions, now, generation);
     let wanted = desired.wanted();
     let ready = wanted.iter().filter(|slot| state.caught_up(slot)).count();
     let exists = |slot: &&Slot| observed.servers.get(&slot.name).is_some_and(exists);
@@ -64,6 +69,8 @@ pub(crate) fn status(
             .filter_map(|slot| member(&state, slot))
             .collect(),
         foreign: foreign(&state),
+        alarms,
+        remedies,
         last_backup: before.last_backup,
         restored: before.restored,
         copied: before.copied,
@@ -308,27 +315,6 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
             Waiting::Exit(_) if flagged => Phase::Rotating,
             _ => Phase::Healing,
         },
-    }
-}
-
-/// Condition reason of a stall.
-fn stall_reason(stall: &Stall) -> &'static str {
-    match stall {
-        Stall::DataLost { .. } => "BootstrapDataLost",
-        Stall::DataBeyondSpec { .. } => "DataBeyondSpec",
-        Stall::ReservedElsewhere { .. } => "ReservedElsewhere",
-        Stall::QuorumLost { .. } => "QuorumLost",
-        Stall::ForeignVolumes { .. } => "ForeignVolumes",
-        Stall::DataInUse { .. } => "DataInUse",
-        Stall::OtherCluster { .. } => "OtherCluster",
-        Stall::UnknownVoter { .. } => "UnknownVoter",
-        Stall::StartFails { .. } => "StartFails",
-        Stall::Stuck { .. } => "Stuck",
-        Stall::NodeLost { .. } => "NodeLost",
-        Stall::Overdue { .. } => "Overdue",
-        Stall::ImageRefused { .. } => "ImageRefused",
-        Stall::CopyFailed { .. } => "CopyFailed",
-        Stall::Refused { .. } => "Refused",
     }
 }
 

@@ -6,10 +6,7 @@
 use agent_types::diagnosis::{self, CatalogHealth, Kind, Problem, Severity, Step, quote};
 use serde::Deserialize;
 
-use crate::crd::{ConsulClusterStatus, Phase, condition};
-
-/// Placeholder for a token in the messages of conditions.
-const ANY_TOKEN: &str = "ANY-NEW-VALUE";
+use crate::crd::{ConsulClusterStatus, Phase, Remedy, condition};
 
 /// What the status commands show of an agent's diagnosis.
 #[derive(Debug, Default, Deserialize)]
@@ -84,15 +81,7 @@ fn operator_steps(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
     if let Some(resume) = &access.resume {
         return vec![resume.clone()];
     }
-    let waiting = status.conditions.iter().filter(|found| {
-        let said = (found.type_.as_str(), found.status.as_str());
-        matches!(
-            said,
-            (condition::STALLED, "True") | (condition::CONSISTENT, "False")
-        )
-    });
-    let lines = waiting.flat_map(|found| found.message.lines());
-    let steps: Vec<Step> = lines.flat_map(|line| decision(line, access)).collect();
+    let steps = decisions(status, access);
     match (steps.is_empty(), status.phase, &status.message) {
         (false, ..) => steps,
         (true, Some(Phase::Running) | None, _) | (true, _, None) => vec![Step::manual(
@@ -104,38 +93,58 @@ fn operator_steps(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
     }
 }
 
-/// The message of a condition as steps. Each patch of the spec in it becomes a command.
-fn decision(message: &str, access: &Access) -> Vec<Step> {
-    let message = message.replace(ANY_TOKEN, &access.new_token);
-    let (mut steps, mut rest) = (Vec::new(), message.as_str());
-    while let Some((before, patch, after)) = split_at_patch(rest) {
-        steps.push(match &access.resource {
-            Some(resource) => Step::shell(
-                format!("{}:", sentence(before)),
-                format!(
-                    "kubectl patch consulcluster {resource} --type merge -p {}",
-                    quote(patch)
-                ),
-            ),
-            None => Step::manual(format!(
-                "{} `{patch}` in the cluster's file.",
-                sentence(before)
-            )),
-        });
-        rest = after;
+/// The steps for a stall and for critical alarms. Without a remedy, or in a status of an older operator or CRD, they
+/// are the messages alone.
+fn decisions(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
+    let remedy = |reason: &str, server: Option<&str>| {
+        let mut all = status.remedies.iter();
+        all.find(|remedy| remedy.reason == reason && remedy.move_aside.as_deref() == server)
+    };
+    let mut steps = Vec::new();
+    for found in &status.conditions {
+        match (found.type_.as_str(), found.status.as_str()) {
+            (condition::STALLED, "True") if let Some(remedy) = remedy(&found.reason, None) => {
+                steps.extend(remedy_steps(&remedy.message, remedy, access));
+            }
+            (condition::CONSISTENT, "False") if !status.alarms.is_empty() => {
+                for alarm in &status.alarms {
+                    match remedy(&alarm.reason, Some(&alarm.node)) {
+                        Some(remedy) => {
+                            let text =
+                                format!("{} {}: {}", alarm.reason, alarm.node, remedy.message);
+                            steps.extend(remedy_steps(&text, remedy, access));
+                        }
+                        None => steps.push(manual(&alarm.to_string())),
+                    }
+                }
+            }
+            (condition::STALLED, "True") | (condition::CONSISTENT, "False") => {
+                steps.extend(found.message.lines().map(manual));
+            }
+            _ => {}
+        }
     }
-    let last = sentence(rest);
-    steps.extend((!last.is_empty()).then(|| Step::manual(last + ".")));
     steps
 }
 
-/// The text before the first JSON patch of the spec, the patch, and the text after it.
-fn split_at_patch(text: &str) -> Option<(&str, &str, &str)> {
-    let (before, rest) = text.split_at(text.find(r#"{"spec":"#)?);
-    let mut values = serde_json::Deserializer::from_str(rest).into_iter::<serde_json::Value>();
-    values.next()?.ok()?;
-    let (patch, after) = rest.split_at(values.byte_offset());
-    Some((before, patch, after))
+/// The change of the spec after this text, and its note.
+fn remedy_steps(text: &str, remedy: &Remedy, access: &Access) -> [Step; 2] {
+    let (text, patch) = (sentence(text), remedy.patch(&access.new_token));
+    let change = match &access.resource {
+        Some(resource) => Step::shell(
+            format!("{text}:"),
+            format!(
+                "kubectl patch consulcluster {resource} --type merge -p {}",
+                quote(&patch)
+            ),
+        ),
+        None => Step::manual(format!("{text} `{patch}` in the cluster's file.")),
+    };
+    [change, manual(&remedy.note)]
+}
+
+fn manual(text: &str) -> Step {
+    Step::manual(sentence(text) + ".")
 }
 
 /// A part of a message without the punctuation around it, and with a capital letter.
@@ -191,19 +200,66 @@ mod tests {
         );
     }
 
+    fn said(name: &str, status: &str, reason: &str, message: &str) -> serde_json::Value {
+        json!({"type": name, "status": status, "reason": reason, "message": message, "lastTransitionTime": "2026-01-01T00:00:00Z"})
+    }
+
     #[test]
     fn a_decision_becomes_a_command_also_if_no_agent_answers() {
-        let stalled = json!({
-            "type": "Stalled", "status": "True", "reason": "Stuck", "lastTransitionTime": "2026-01-01T00:00:00Z",
-            "message": r#"to move it aside, set {"spec":{"recovery":{"token":"ANY-NEW-VALUE"}}}; its data is kept"#,
+        let status = json!({
+            "phase": "Stalled", "conditions": [said("Stalled", "True", "QuorumLost", "in other words")],
+            "remedies": [{"reason": "QuorumLost", "message": "to recover, set", "token": "c0de", "note": "writes are lost"}],
         });
-        let text = render(
-            Vec::new(),
-            json!({"phase": "Stalled", "conditions": [stalled]}),
-        );
-        let wanted = r#"  1. To move it aside, set:
-       kubectl patch consulcluster demo --type merge -p '{"spec":{"recovery":{"token":"t1"}}}'
+        let text = render(Vec::new(), status);
+        let wanted = r#"  1. To recover, set:
+       kubectl patch consulcluster demo --type merge -p '{"spec":{"recovery":{"token":"c0de"}}}'
+  2. Writes are lost.
+"#;
+        assert!(text.ends_with(wanted), "{text}");
+    }
+
+    #[test]
+    fn only_alarms_with_a_remedy_become_commands_and_get_a_new_token() {
+        let status = json!({
+            "conditions": [said("Consistent", "False", "StateMismatch", "in other words")],
+            "alarms": [
+                {"reason": "StateMismatch", "node": "a", "message": "in other words"},
+                {"reason": "ForeignCluster", "node": "b", "message": r#"It is named {"spec":{"servers":1}}."#},
+            ],
+            "remedies": [{"reason": "StateMismatch", "message": "to rejoin it, set", "moveAside": "a", "note": "its data is kept"}],
+        });
+        let text = render(Vec::new(), status);
+        let wanted = r#"  1. StateMismatch a: to rejoin it, set:
+       kubectl patch consulcluster demo --type merge -p '{"spec":{"recovery":{"moveAside":{"server":"a","token":"t1"}}}}'
   2. Its data is kept.
+  3. ForeignCluster b: It is named {"spec":{"servers":1}}.
+"#;
+        assert!(text.ends_with(wanted), "{text}");
+    }
+
+    #[test]
+    fn a_status_without_the_lists_shows_the_messages_of_its_conditions() {
+        let conditions = [
+            said(
+                "Stalled",
+                "True",
+                "QuorumLost",
+                r#"set {"spec":{"recovery":{"token":"c0de"}}}"#,
+            ),
+            said(
+                "Consistent",
+                "False",
+                "StateMismatch",
+                "StateMismatch a: one\nStateMismatch b: two",
+            ),
+        ];
+        let text = render(
+            vec![problem(Kind::ServerDown)],
+            json!({"conditions": conditions}),
+        );
+        let wanted = r#"  1. Set {"spec":{"recovery":{"token":"c0de"}}}.
+  2. StateMismatch a: one.
+  3. StateMismatch b: two.
 "#;
         assert!(text.ends_with(wanted), "{text}");
     }

@@ -7,6 +7,7 @@ use std::mem::{Discriminant, discriminant};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::crd::{Alarm, ConsulClusterStatus, Remedy};
 use crate::driver::kube::converge::SupportState;
 use crate::driver::kube::steady_check::SteadyCheck;
 use crate::plan::{Step, Waiting};
@@ -34,6 +35,8 @@ struct CacheEntry {
     waiting: Option<(Discriminant<Waiting>, Instant)>,
     /// `status.operator` at the last reconcile; `None` before the first one.
     writer: Option<Option<String>>,
+    /// The fields of the last written status that the API server dropped, because its CRD is older.
+    pruned: Option<(Vec<Alarm>, Vec<Remedy>)>,
     /// Time of the last reconciliation.
     reconciled_at: Option<Instant>,
     repeated: u32,
@@ -191,6 +194,32 @@ impl ClusterCache {
         before.is_some_and(|before| before.as_deref() != writer)
     }
 
+    /// Records a write of the status, and what the API server stored of it.
+    pub(super) fn status_written(
+        &self,
+        key: &Key,
+        sent: ConsulClusterStatus,
+        stored: Option<&ConsulClusterStatus>,
+    ) {
+        let is_pruned = has_lists(&sent) && !stored.is_some_and(has_lists);
+        let pruned = is_pruned.then_some((sent.alarms, sent.remedies));
+        self.lock().entry(key.clone()).or_default().pruned = pruned;
+    }
+
+    /// A stored status with the fields that an older CRD has pruned. Without them, each reconcile
+    /// would write the status again.
+    pub(super) fn with_pruned(
+        &self,
+        key: &Key,
+        mut stored: ConsulClusterStatus,
+    ) -> ConsulClusterStatus {
+        let pruned = self.lock().get(key).and_then(|entry| entry.pruned.clone());
+        if let Some(lists) = pruned.filter(|_| !has_lists(&stored)) {
+            (stored.alarms, stored.remedies) = lists;
+        }
+        stored
+    }
+
     /// Records the step. Returns how many times in a row it was planned before.
     pub(super) fn planned(&self, key: &Key, step: &Step) -> u32 {
         let mut all = self.lock();
@@ -260,4 +289,8 @@ impl ClusterCache {
         }
         entry.published.insert((reason, note.to_owned()))
     }
+}
+
+fn has_lists(status: &ConsulClusterStatus) -> bool {
+    !status.alarms.is_empty() || !status.remedies.is_empty()
 }

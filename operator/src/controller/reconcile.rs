@@ -156,15 +156,21 @@ fn report<'a>(
         worker
             .metrics
             .cluster(key, driver.cluster().spec.servers, &status);
+        let with_pruned = |stored| worker.cache.with_pruned(key, stored);
+        let before = before.map(with_pruned);
+        let stored = driver.stored_status().cloned().map(with_pruned);
         let mut news = events::status_changes(before.as_ref(), &status);
         news.extend(events::problems(before.as_ref(), driver.problems()));
         for event in news {
             worker.publish(&reference, &event).await;
         }
-        let changed = is_changed(driver.stored_status(), &status);
+        let changed = is_changed(stored.as_ref(), &status);
         if changed {
             status.operator = Some(worker.identity.clone());
-            driver.write_status(status).await?;
+            driver.write_status(status.clone()).await?;
+            worker
+                .cache
+                .status_written(key, status, driver.stored_status());
             worker.metrics.status_writes.inc();
         }
         Ok(!changed && !restoring)

@@ -1,10 +1,13 @@
 //! Types of `ConsulCluster.status`. The operator computes it anew from what it observes, except
 //! `clusterID` and `bootstrapServer`, which record the bootstrap.
 
+use std::fmt::{self, Display, Formatter};
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, json};
 
 /// Condition types. kstatus reads `Ready`, `Reconciling` and `Stalled`.
 pub mod condition {
@@ -170,6 +173,15 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub foreign: Vec<Foreign>,
+    /// Alarms of the servers, the most severe first. The condition `Consistent` has them as text.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 10))]
+    pub alarms: Vec<Alarm>,
+    /// Changes of `spec.recovery` that end a stall or an alarm. They can lose data, so the operator
+    /// waits until somebody makes them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub remedies: Vec<Remedy>,
     /// Latest verified snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<LastBackup>,
@@ -342,6 +354,75 @@ pub struct Foreign {
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 36))]
     pub cluster_id: Option<String>,
+}
+
+/// An alarm of the servers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Alarm {
+    /// `DivergedHistory`, `StateMismatch`, `DuplicateIdentity` or `ForeignCluster`. Later releases
+    /// may add others.
+    #[schemars(length(max = 64))]
+    pub reason: String,
+    /// Name of the node that it is about.
+    #[schemars(length(max = 253))]
+    pub node: String,
+    /// What was found, and what to do. It may change while the alarm lasts.
+    #[schemars(length(max = 2048))]
+    pub message: String,
+}
+
+/// A change of `spec.recovery` that ends a stall or an alarm.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Remedy {
+    /// Reason of the condition `Stalled` or of the alarm that it ends.
+    #[schemars(length(max = 64))]
+    pub reason: String,
+    /// What is wrong, and when to make the change.
+    #[schemars(length(max = 32768))]
+    pub message: String,
+    /// Value for `spec.recovery.token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub token: Option<String>,
+    /// Value for `spec.recovery.moveAside.server`. Any new value will do as its `token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub move_aside: Option<String>,
+    /// Consequences of the change, and alternatives.
+    #[schemars(length(max = 32768))]
+    pub note: String,
+}
+
+impl Remedy {
+    /// The change as a JSON merge patch. `new_token` is used where any new value will do.
+    pub(crate) fn patch(&self, new_token: &str) -> String {
+        let mut recovery = Map::new();
+        if let Some(token) = &self.token {
+            recovery.insert("token".to_owned(), json!(token));
+        }
+        if let Some(server) = &self.move_aside {
+            let request = json!({"server": server, "token": new_token});
+            recovery.insert("moveAside".to_owned(), request);
+        }
+        json!({"spec": {"recovery": recovery}}).to_string()
+    }
+}
+
+/// The remedy as the message of a condition.
+impl Display for Remedy {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let patch = self.patch("ANY-NEW-VALUE");
+        write!(f, "{} {patch}; {}", self.message, self.note)
+    }
+}
+
+/// The alarm as a line of the condition `Consistent`.
+impl Display for Alarm {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}: {}", self.reason, self.node, self.message)
+    }
 }
 
 /// A verified snapshot.

@@ -1,13 +1,18 @@
-//! The alarms of the servers, as lines of the condition `Consistent`. Pure.
+//! The alarms of the servers, and the remedies for those that need one. Pure.
 
 use std::collections::BTreeMap;
 
 use agent_types::alarm::AlarmKind;
 
+use crate::crd::{Alarm, ConsulClusterStatus, Remedy, condition};
 use crate::plan::ClusterState;
 
-/// Most alarms in a message. One wrong join can raise one for each agent of another cluster.
-const LINES_MAX: usize = 10;
+/// Most alarms in a status. One wrong join can raise one for each agent of another cluster.
+const ALARMS_MAX: usize = 10;
+/// Limits of the schema. An agent of another cluster chooses its own name, and must not make the
+/// API server reject the status.
+const NODE_CHARS_MAX: usize = 253;
+const MESSAGE_CHARS_MAX: usize = 2048;
 
 /// Reason of the condition and of the Event for an alarm.
 pub(crate) fn reason(kind: AlarmKind) -> &'static str {
@@ -19,9 +24,16 @@ pub(crate) fn reason(kind: AlarmKind) -> &'static str {
     }
 }
 
-/// The most severe kind of alarm, and one line `REASON NODE: TEXT` for each alarm.
-pub(super) fn summary(state: &ClusterState<'_>) -> Option<(AlarmKind, String)> {
-    let mut lines = BTreeMap::new();
+/// The kind of alarm with that reason.
+pub(crate) fn kind(name: &str) -> Option<AlarmKind> {
+    AlarmKind::ALL
+        .into_iter()
+        .find(|kind| reason(*kind) == name)
+}
+
+/// The most severe alarms, in that order, and the remedies for those about damaged servers.
+pub(super) fn alarms(state: &ClusterState<'_>) -> (Vec<Alarm>, Vec<Remedy>) {
+    let mut found = BTreeMap::new();
     let damaged = state.slots().iter();
     let damaged: Vec<_> = damaged
         .filter_map(|slot| Some((state.damage(slot)?, slot.name.as_str())))
@@ -29,31 +41,51 @@ pub(super) fn summary(state: &ClusterState<'_>) -> Option<(AlarmKind, String)> {
     for alarm in state.alarms() {
         // Both sides name each other, and only one of them should lose its data.
         if !damaged.iter().any(|(kind, _)| *kind == alarm.kind) {
-            let line = || alarm.text.replace('\n', " ");
-            lines.entry((alarm.kind, alarm.node)).or_insert_with(line);
+            let entry = found.entry((alarm.kind, alarm.node));
+            entry.or_insert_with(|| (alarm.text.replace('\n', " "), None));
         }
     }
     for (kind, server) in damaged {
-        let what = match kind {
-            AlarmKind::DivergedHistory => "its committed log entries differ from the leader's",
-            _ => "its state differs from that of the other servers",
-        };
-        let text = format!(
-            "{what}; to rejoin it with the cluster's data, set \
-             {{\"spec\":{{\"recovery\":{{\"moveAside\":{{\"server\":\"{server}\",\"token\":\"ANY-NEW-VALUE\"}}}}}}}}; \
-             its own data is kept, and the alarm clears a minute later"
-        );
-        lines.insert((kind, server), text);
+        let remedy = move_aside(kind, server);
+        found.insert((kind, server), (remedy.to_string(), Some(remedy)));
     }
-    let (worst, _) = *lines.keys().next()?;
-    let lines = lines.iter().take(LINES_MAX);
-    let lines = lines.map(|((kind, node), text)| format!("{} {node}: {text}", reason(*kind)));
-    Some((worst, lines.collect::<Vec<_>>().join("\n")))
+    let (mut alarms, mut remedies) = (Vec::new(), Vec::new());
+    for ((kind, node), (message, remedy)) in found.into_iter().take(ALARMS_MAX) {
+        alarms.push(Alarm {
+            reason: reason(kind).to_owned(),
+            node: node.chars().take(NODE_CHARS_MAX).collect(),
+            message: message.chars().take(MESSAGE_CHARS_MAX).collect(),
+        });
+        remedies.extend(remedy);
+    }
+    (alarms, remedies)
 }
 
-/// Kind and node of a line of [`summary`]. Its text may change while the alarm lasts.
-pub(crate) fn parse_line(line: &str) -> Option<(AlarmKind, &str)> {
-    let (word, node) = line.split_once(": ")?.0.split_once(' ')?;
-    let mut kinds = AlarmKind::ALL.into_iter();
-    Some((kinds.find(|kind| reason(*kind) == word)?, node))
+fn move_aside(kind: AlarmKind, server: &str) -> Remedy {
+    let what = match kind {
+        AlarmKind::DivergedHistory => "its committed log entries differ from the leader's",
+        _ => "its state differs from that of the other servers",
+    };
+    Remedy {
+        reason: reason(kind).to_owned(),
+        message: format!("{what}; to rejoin it with the cluster's data, set"),
+        token: None,
+        move_aside: Some(server.to_owned()),
+        note: "its own data is kept, and the alarm clears a minute later".to_owned(),
+    }
+}
+
+/// Whether a stored status has reported this alarm.
+///
+/// An older operator or an older CRD leaves the list out. Then only the most severe kind is known,
+/// from the condition, and all alarms up to that kind count as reported.
+pub(crate) fn is_reported(stored: &ConsulClusterStatus, alarm: &Alarm) -> bool {
+    if !stored.alarms.is_empty() {
+        let mut known = stored.alarms.iter();
+        return known.any(|known| known.reason == alarm.reason && known.node == alarm.node);
+    }
+    let mut conditions = stored.conditions.iter();
+    let consistent = conditions.find(|found| found.type_ == condition::CONSISTENT);
+    let worst = consistent.and_then(|found| kind(&found.reason));
+    worst.is_some_and(|worst| kind(&alarm.reason) >= Some(worst))
 }

@@ -6,11 +6,14 @@ mod federation;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
-use super::{alarms, foreign, stall_reason};
-use crate::crd::condition;
+use super::{alarms, foreign};
+use crate::crd::{Alarm, condition};
 use crate::observe::{BootstrapState, GossipStatus};
 use crate::plan::{ClusterState, FEDERATED, Slot, Step, Waiting};
 use crate::problem::Problem;
+
+/// Part of the reason that an agent gives when its volume is full.
+const DISK_FULL: &str = "no room on the disk";
 
 /// Status, reason and message of a condition.
 struct ConditionValue {
@@ -47,13 +50,14 @@ fn unknown(reason: &'static str, message: impl Into<String>) -> ConditionValue {
 pub(super) fn conditions(
     state: &ClusterState<'_>,
     step: &Step,
+    alarms: &[Alarm],
     before: &[Condition],
     now: Timestamp,
     generation: Option<i64>,
 ) -> Vec<Condition> {
     let available = hibernated(state, step).unwrap_or_else(|| available(state));
     let (single, bootstrapped) = (single_cluster(state), bootstrapped(state));
-    let consistent = consistent(state);
+    let consistent = consistent(state, alarms);
     let said = [
         (
             condition::READY,
@@ -128,7 +132,7 @@ fn ready(step: &Step, needed: [&ConditionValue; 4]) -> ConditionValue {
             "UpToDate",
             "all servers are caught-up voters of one cluster",
         ),
-        Step::Stalled(stall) => no(stall_reason(stall), stall.to_string()),
+        Step::Stalled(stall) => no(stall.reason(), stall.to_string()),
         Step::StopClients
         | Step::Hibernate { .. }
         | Step::Wait(Waiting::Backup(_) | Waiting::Hibernation(_)) => {
@@ -154,7 +158,7 @@ fn reconciling(state: &ClusterState<'_>, step: &Step) -> ConditionValue {
 
 fn stalled(step: &Step) -> ConditionValue {
     match step {
-        Step::Stalled(stall) => yes(stall_reason(stall), stall.to_string()),
+        Step::Stalled(stall) => yes(stall.reason(), stall.to_string()),
         _ => no("NotStalled", "the operator can continue"),
     }
 }
@@ -232,17 +236,19 @@ fn available(state: &ClusterState<'_>) -> ConditionValue {
 fn impaired(state: &ClusterState<'_>) -> String {
     let reason = |slot: &Slot| Some(format!("; {}: {}", slot.name, state.impaired(slot)?));
     let mut text: String = state.slots().iter().filter_map(reason).collect();
-    if text.contains("no room on the disk") {
+    let mut reasons = state.slots().iter().filter_map(|slot| state.impaired(slot));
+    if reasons.any(|reason| reason.contains(DISK_FULL)) {
         text.push_str("; grow the volumes with spec.storage.size");
     }
     text
 }
 
-fn consistent(state: &ClusterState<'_>) -> ConditionValue {
+fn consistent(state: &ClusterState<'_>, found: &[Alarm]) -> ConditionValue {
     let responds = |slot: &Slot| state.server(slot).answers.is_some();
-    match alarms::summary(state) {
-        Some((kind, lines)) if kind.is_critical() => no(alarms::reason(kind), lines),
-        Some((kind, lines)) => yes(alarms::reason(kind), lines),
+    let lines: Vec<_> = found.iter().map(Alarm::to_string).collect();
+    match found.first().and_then(|worst| alarms::kind(&worst.reason)) {
+        Some(kind) if kind.is_critical() => no(alarms::reason(kind), lines.join("\n")),
+        Some(kind) => yes(alarms::reason(kind), lines.join("\n")),
         None if state.slots().iter().any(responds) => yes("NoAlarm", "no server has an alarm"),
         None => unknown("NoAnswer", silence(state)),
     }

@@ -363,6 +363,97 @@ fn of_two_histories_only_the_server_apart_from_the_leader_is_to_be_moved_aside()
         line.contains(r#""moveAside":{"server":"d-server-2""#),
         "{line}"
     );
+    let ([alarm], [remedy]) = (status.alarms.as_slice(), status.remedies.as_slice()) else {
+        panic!("{status:?}")
+    };
+    assert_eq!(alarm.to_string(), *line);
+    assert_eq!(
+        (&*alarm.reason, &*alarm.node),
+        ("DivergedHistory", "d-server-2")
+    );
+    assert_eq!(remedy.reason, "DivergedHistory");
+    assert_eq!(remedy.move_aside.as_deref(), Some("d-server-2"));
+}
+
+#[test]
+fn alarms_fit_the_schema_and_the_most_severe_stay() {
+    use kube::CustomResourceExt as _;
+    let mut observed = healthy();
+    let alarms = &mut answers(&mut observed, 1).alarms;
+    for number in 0..100 {
+        let key = format!("foreign_cluster.{number}{}", "ä".repeat(300));
+        alarms.insert(key, "ä".repeat(40_000));
+    }
+    alarms.insert("state_mismatch.d-server-2".into(), "Text.".into());
+    let status = of(&observed, None);
+    let crd = serde_json::to_value(ConsulCluster::crd()).unwrap();
+    let path = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties/alarms";
+    let schema = crd.pointer(path).unwrap();
+    assert_eq!(schema["maxItems"], status.alarms.len());
+    assert_eq!(status.alarms[0].reason, "StateMismatch");
+    let (fields, long) = (&schema["items"]["properties"], &status.alarms[1]);
+    assert_eq!(fields["node"]["maxLength"], long.node.chars().count());
+    assert_eq!(fields["message"]["maxLength"], long.message.chars().count());
+}
+
+/// Scripts read the tokens in these messages.
+#[test]
+fn a_stall_that_needs_a_confirmation_has_the_token_in_its_remedy_and_its_message() {
+    use crate::plan::{RecoveryOffer, Stall};
+    let offer = RecoveryOffer {
+        survivor: "a".into(),
+        last_log_index: 9,
+        code: "c0de".into(),
+        expected: Some("b".into()),
+    };
+    let quorum = |offer| Stall::QuorumLost {
+        voters: 3,
+        alive: 1,
+        needed: 2,
+        offer,
+        lost: Vec::new(),
+    };
+    let volumes = |voter| Stall::ForeignVolumes {
+        from: "n/c".into(),
+        voter,
+        clone_code: "clone-1".into(),
+        move_code: "move-1".into(),
+    };
+    for (stall, token, text) in [
+        (
+            quorum(Some(offer)),
+            Some("c0de"),
+            r#"1 of 3 voters still have their data and 2 are needed: restore the data of the others, or, if it is lost, recover with a, which has the longest log (up to index 9), by setting {"spec":{"recovery":{"token":"c0de"}}}; writes that only the others have are then lost; spec.recovery.survivor is b: remove the field, or restore the data of b"#,
+        ),
+        (
+            quorum(None),
+            None,
+            "1 of 3 voters still have their data and 2 are needed: restore the data of the others",
+        ),
+        (
+            volumes(Some("a".into())),
+            Some("clone-1"),
+            r#"the volumes have the data of ConsulCluster n/c, so no agent starts: if they are a copy, make it a separate cluster with the data of a by setting {"spec":{"recovery":{"token":"clone-1"}}}; if n/c is permanently gone and this resource replaces it, set that token to "move-1""#,
+        ),
+        (
+            volumes(None),
+            None,
+            r#"the volumes have the data of ConsulCluster n/c, so no agent starts: for a clone, spec.servers and spec.recovery.survivor must include a server with such a volume; if n/c is permanently gone and this resource replaces it, set that token to "move-1""#,
+        ),
+    ] {
+        let step = Step::Stalled(stall);
+        let status = status(
+            &resource(),
+            &desired(),
+            &healthy(),
+            &step,
+            Timestamp::UNIX_EPOCH,
+        );
+        assert_eq!(message(&status, "Stalled"), text);
+        let remedy = status.remedies.first();
+        assert_eq!(remedy.and_then(|remedy| remedy.token.as_deref()), token);
+        assert!(remedy.is_none_or(|remedy| remedy.reason == said(&status, "Stalled").1));
+    }
 }
 
 #[test]

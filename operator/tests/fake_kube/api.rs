@@ -436,8 +436,12 @@ impl World {
         }
         self.version += 1;
         let version = self.version.to_string();
+        let mut status = body["status"].clone();
+        if let Value::Object(fields) = &mut status {
+            fields.retain(|field, _| !self.unknown_status_fields.contains(&field.as_str()));
+        }
         let object = self.edit(plural, name);
-        object["status"] = body["status"].clone();
+        object["status"] = status;
         object["metadata"]["resourceVersion"] = json!(version);
         ok(&object.clone())
     }
@@ -526,6 +530,7 @@ impl World {
             "/v1/agent/self" => {
                 let mut own = controllers::own(&pod, &answers);
                 own["Stats"]["tls"] = json!({"files_sha256": self.files(&pod)});
+                own["Stats"]["alarms"] = json!(self.alarms);
                 own["Meta"] = self.node_meta(&pod);
                 return ok(&own);
             }

@@ -88,6 +88,10 @@ pub(crate) struct World {
     pub(crate) forbidden: &'static str,
     /// Name of an object that a policy forbids to delete.
     pub(crate) kept: String,
+    /// Fields of a status that the installed CRD does not have, so that they are pruned.
+    pub(crate) unknown_status_fields: &'static [&'static str],
+    /// Alarms that every agent reports, by `KIND.NODE`.
+    pub(crate) alarms: BTreeMap<&'static str, &'static str>,
     /// Keys, certificates and tokens as the agents know them.
     pub(crate) protection: security::Protection,
     /// Config entries and ACL objects.
@@ -147,6 +151,8 @@ impl FakeKube {
             resizing: Resizing::InPlace,
             forbidden: "",
             kept: String::new(),
+            unknown_status_fields: &[],
+            alarms: BTreeMap::new(),
             protection: security::Protection::default(),
             consul: consul::ConsulObjects::default(),
             configs: BTreeMap::new(),

@@ -9,6 +9,7 @@ mod fake;
 #[path = "../fake_kube/mod.rs"]
 mod fake_kube;
 
+mod alarms;
 mod backup;
 mod cluster_secrets;
 mod consul_objects;

@@ -20,6 +20,9 @@ fn confirm(platform: &FakeKube) -> String {
         .next()
         .unwrap()
         .to_owned();
+    let remedy = platform.world().cluster()["status"]["remedies"][0].clone();
+    assert_eq!(remedy["reason"], "QuorumLost");
+    assert_eq!(remedy["token"], code);
     platform.world().change("recovery", json!({"token": code}));
     code
 }

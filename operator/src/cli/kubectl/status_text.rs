@@ -262,7 +262,7 @@ fn state(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
         // Most conditions of a hibernated cluster only say again that nothing runs.
         let repeats = status.is_hibernated()
             && !matches!(name, condition::STALLED | condition::OBJECTS_APPLIED);
-        let warns = name == condition::CONSISTENT && alarms::parse_line(&found.message).is_some();
+        let warns = name == condition::CONSISTENT && alarms::kind(&found.reason).is_some();
         if ((found.status == good && !warns) || repeats) && name != condition::READY {
             continue;
         }
@@ -478,6 +478,24 @@ mod tests {
             now: now(),
         });
         golden("stalled", &text);
+    }
+
+    #[test]
+    fn an_alarm_is_shown_also_without_the_list_of_alarms() {
+        let text = |reason: &str, message: &str| {
+            render(&StatusInput {
+                cluster: &cluster(
+                    json!({"conditions": [said("Consistent", "True", reason, message)]}),
+                ),
+                pods: &[],
+                answers: &BTreeMap::new(),
+                schedules: &[],
+                now: now(),
+            })
+        };
+        let line = "ForeignCluster other: It was refused.";
+        assert!(text("ForeignCluster", line).contains(line));
+        assert!(!text("NoAlarm", "no server has an alarm").contains("alarm"));
     }
 
     #[test]

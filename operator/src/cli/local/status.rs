@@ -20,7 +20,6 @@ use crate::driver::local::Local;
 use crate::driver::local::cluster_dir::{ClusterDir, LOCK};
 use crate::observe::{Agent, Observed};
 use crate::plan::{Step, plan};
-use crate::status::alarms;
 use agent_types::diagnosis::{self, quote};
 use agent_types::table;
 
@@ -176,11 +175,8 @@ fn tables(
     agents.extend(status.members.iter().map(|m| server_row(m, observed)));
     agents.extend(observed.clients.iter().map(client_row));
     let whole = cluster_table(cluster, status, wide);
-    let conditions = status.conditions.iter();
-    let consistent = conditions.filter(|found| found.type_ == condition::CONSISTENT);
-    let lines = consistent.flat_map(|found| found.message.lines());
-    let lines = lines.filter(|line| alarms::parse_line(line).is_some());
-    let alarms: String = lines.map(|line| format!("\nalarm: {line}\n")).collect();
+    let alarms = status.alarms.iter();
+    let alarms: String = alarms.map(|alarm| format!("\nalarm: {alarm}\n")).collect();
     format!(
         "{}\n{}{alarms}",
         table::print(&whole),

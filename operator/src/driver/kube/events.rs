@@ -1,7 +1,7 @@
 //! The Events of a cluster, which document the manual bootstrap in order. Pure.
 
 use crate::backup::data_copy;
-use crate::crd::{ConsulClusterStatus, condition};
+use crate::crd::{Alarm, ConsulClusterStatus, condition};
 use crate::observe::{Observed, RaftData};
 use crate::plan::{ClusterState, Desired, FEDERATED, Slot, Step};
 use crate::problem::Problem;
@@ -196,21 +196,16 @@ pub(crate) fn status_changes(
 
 /// One warning for each alarm that the stored status does not have.
 fn new_alarms(before: &ConsulClusterStatus, after: &ConsulClusterStatus) -> Vec<ClusterEvent> {
-    fn lines(status: &ConsulClusterStatus) -> impl Iterator<Item = &str> {
-        let all = status.conditions.iter();
-        let found = all.filter(|c| c.type_ == condition::CONSISTENT);
-        found.flat_map(|c| c.message.lines())
-    }
-    let known: Vec<_> = lines(before).filter_map(alarms::parse_line).collect();
-    let event = |line: &str| {
-        let (kind, _) = alarms::parse_line(line).filter(|alarm| !known.contains(alarm))?;
+    let event = |alarm: &Alarm| {
         Some(ClusterEvent {
-            reason: alarms::reason(kind),
-            note: line.split_once(' ')?.1.to_owned(),
+            reason: alarms::reason(alarms::kind(&alarm.reason)?),
+            note: format!("{}: {}", alarm.node, alarm.message),
             warning: true,
         })
     };
-    lines(after).filter_map(event).collect()
+    let all = after.alarms.iter();
+    let new = all.filter(|alarm| !alarms::is_reported(before, alarm));
+    new.filter_map(event).collect()
 }
 
 /// Events for what is impossible and not in the stored status yet, so that each is published once.

@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use crate::crd::Remedy;
 use crate::names;
 use crate::plan::{KeepReason, RecoveryOffer, Stall, Step};
 
@@ -17,6 +18,73 @@ impl Stall {
         Stall::Refused { step, error }
     }
 
+    /// Reason of the conditions.
+    pub(crate) fn reason(&self) -> &'static str {
+        match self {
+            Stall::DataLost { .. } => "BootstrapDataLost",
+            Stall::DataBeyondSpec { .. } => "DataBeyondSpec",
+            Stall::ReservedElsewhere { .. } => "ReservedElsewhere",
+            Stall::QuorumLost { .. } => "QuorumLost",
+            Stall::ForeignVolumes { .. } => "ForeignVolumes",
+            Stall::DataInUse { .. } => "DataInUse",
+            Stall::OtherCluster { .. } => "OtherCluster",
+            Stall::UnknownVoter { .. } => "UnknownVoter",
+            Stall::StartFails { .. } => "StartFails",
+            Stall::Stuck { .. } => "Stuck",
+            Stall::NodeLost { .. } => "NodeLost",
+            Stall::Overdue { .. } => "Overdue",
+            Stall::ImageRefused { .. } => "ImageRefused",
+            Stall::CopyFailed { .. } => "CopyFailed",
+            Stall::Refused { .. } => "Refused",
+        }
+    }
+
+    /// The change of the spec that ends this stall, if one is offered.
+    pub(crate) fn remedy(&self) -> Option<Remedy> {
+        let cause = Cause(self);
+        let (message, token, note) = match self {
+            Stall::QuorumLost {
+                offer: Some(offer), ..
+            } => {
+                let RecoveryOffer {
+                    survivor,
+                    last_log_index,
+                    code,
+                    expected,
+                } = offer;
+                let message = format!(
+                    "{cause}, or, if it is lost, recover with {survivor}, which has the longest log (up to index {last_log_index}), by setting"
+                );
+                let mut note = "writes that only the others have are then lost".to_owned();
+                if let Some(other) = expected {
+                    note.push_str(&format!(
+                        "; spec.recovery.survivor is {other}: remove the field, or restore the data of {other}"
+                    ));
+                }
+                (message, code, note)
+            }
+            Stall::ForeignVolumes {
+                from,
+                voter: Some(voter),
+                clone_code,
+                move_code,
+            } => {
+                let message = format!(
+                    "{cause}: if they are a copy, make it a separate cluster with the data of {voter} by setting"
+                );
+                (message, clone_code, move_instead(from, move_code))
+            }
+            _ => return None,
+        };
+        Some(Remedy {
+            reason: self.reason().to_owned(),
+            message,
+            token: Some(token.clone()),
+            move_aside: None,
+            note,
+        })
+    }
+
     /// The agents of a secondary datacenter lack the gossip key of the primary.
     pub(in crate::plan) fn other_gossip_key(primary: &str, cluster: &str) -> Self {
         Stall::Refused {
@@ -29,34 +97,38 @@ impl Stall {
     }
 }
 
-impl Display for RecoveryOffer {
+impl Display for Stall {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let RecoveryOffer {
-            survivor,
-            last_log_index,
-            code,
-            expected,
-        } = self;
-        write!(
-            f,
-            ", or, if it is lost, recover with {survivor}, which has the longest log (up to index \
-             {last_log_index}), by setting \
-             {{\"spec\":{{\"recovery\":{{\"token\":\"{code}\"}}}}}}; writes that only the others \
-             have are then lost"
-        )?;
-        match expected {
-            Some(other) => write!(
+        match (self.remedy(), self) {
+            (Some(remedy), _) => remedy.fmt(f),
+            (
+                None,
+                Stall::ForeignVolumes {
+                    from, move_code, ..
+                },
+            ) => write!(
                 f,
-                "; spec.recovery.survivor is {other}: remove the field, or restore the data of {other}"
+                "{}: for a clone, spec.servers and spec.recovery.survivor must include a server with such a volume; {}",
+                Cause(self),
+                move_instead(from, move_code)
             ),
-            None => Ok(()),
+            (None, _) => Cause(self).fmt(f),
         }
     }
 }
 
-impl Display for Stall {
+fn move_instead(from: &str, code: &str) -> String {
+    format!(
+        "if {from} is permanently gone and this resource replaces it, set that token to \"{code}\""
+    )
+}
+
+/// The text of a stall without the tokens that confirm a recovery.
+struct Cause<'a>(&'a Stall);
+
+impl Display for Cause<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
+        match self.0 {
             Stall::DataLost { cluster } => write!(
                 f,
                 "cluster {cluster} exists, but no server holds any of its data; the operator never bootstraps a second cluster: \
@@ -78,8 +150,8 @@ impl Display for Stall {
                 voters,
                 alive,
                 needed,
-                offer,
                 lost,
+                ..
             } => {
                 if !lost.is_empty() {
                     let lost = lost.join(", ");
@@ -91,34 +163,12 @@ impl Display for Stall {
                 write!(
                     f,
                     "{alive} of {voters} voters still have their data and {needed} are needed: restore the data of the others"
-                )?;
-                offer.as_ref().map_or(Ok(()), |offer| write!(f, "{offer}"))
-            }
-            Stall::ForeignVolumes {
-                from,
-                voter,
-                clone_code,
-                move_code,
-            } => {
-                write!(
-                    f,
-                    "the volumes have the data of ConsulCluster {from}, so no agent starts: "
-                )?;
-                match voter {
-                    Some(voter) => write!(
-                        f,
-                        "if they are a copy, make it a separate cluster with the data of {voter} \
-                         by setting {{\"spec\":{{\"recovery\":{{\"token\":\"{clone_code}\"}}}}}}"
-                    ),
-                    None => f.write_str(
-                        "for a clone, spec.servers and spec.recovery.survivor must include a server with such a volume",
-                    ),
-                }?;
-                write!(
-                    f,
-                    "; if {from} is permanently gone and this resource replaces it, set that token to \"{move_code}\""
                 )
             }
+            Stall::ForeignVolumes { from, .. } => write!(
+                f,
+                "the volumes have the data of ConsulCluster {from}, so no agent starts"
+            ),
             Stall::DataInUse { server } => write!(
                 f,
                 "spec.recovery.moveAside names {server}, which is not a server of this cluster, is stopped, or is healthy: \
