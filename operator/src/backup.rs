@@ -19,7 +19,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::crd::condition::{self, State};
 use crate::crd::{ConsulCluster, JobPhase, Phase};
-use crate::problem::find_foreign;
+use crate::problem::Problem;
 
 /// Label: name of the schedule that created the object.
 pub(crate) const SCHEDULE: &str = "consulcluster.dev/schedule";
@@ -64,14 +64,10 @@ pub(crate) fn not_serving(
 fn not_ready_for_jobs(
     name: &str,
     cluster: Option<&ConsulCluster>,
+    foreign_service: Option<&Problem>,
 ) -> Option<(&'static str, String)> {
-    not_serving(name, cluster).or_else(|| {
-        // Jobs reach the servers through this Service, and would send their token to somebody else.
-        let mut conditions = cluster?.status.iter().flat_map(|status| &status.conditions);
-        let problems = conditions.find(|c| c.type_ == condition::OBJECTS_APPLIED);
-        let foreign = find_foreign(&problems?.message, &format!("Service {name}"));
-        foreign.map(|foreign| ("ServiceForeign", foreign.to_owned()))
-    })
+    // Jobs reach the servers through this Service, and would send their token to somebody else.
+    not_serving(name, cluster).or_else(|| Some(("ServiceForeign", foreign_service?.to_string())))
 }
 
 /// Whether the agents of a cluster are stopped by `spec.hibernate`, or may be at any moment. A

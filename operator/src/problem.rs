@@ -8,9 +8,6 @@ use crate::plan::Step;
 /// Maximum length of a message of the API server or an agent. Any webhook can write one.
 const REFUSAL_CHARS_MAX: usize = 500;
 
-/// How the message about an object of somebody else begins.
-const BELONGS: &str = "it belongs to ";
-
 /// Something impossible, why, and what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -129,7 +126,9 @@ impl Problem {
         Problem {
             kind: ProblemKind::ForeignObject,
             object,
-            message: format!("{BELONGS}{owner}, not to this ConsulCluster, and is left unchanged"),
+            message: format!(
+                "it belongs to {owner}, not to this ConsulCluster, and is left unchanged"
+            ),
             remedy: "rename or delete it, or give the cluster another name".to_owned(),
             blocks,
         }
@@ -141,7 +140,7 @@ impl Problem {
             kind: ProblemKind::ForeignObject,
             object: format!("PersistentVolumeClaim {claim}"),
             message: format!(
-                "{BELONGS}another application, according to its labels, and the volume is not used"
+                "it belongs to another application, according to its labels, and the volume is not used"
             ),
             remedy: format!(
                 "give the cluster another name, or, if the volume is meant for this cluster, label the claim {label}"
@@ -277,12 +276,6 @@ pub(crate) fn one_line(text: &str) -> String {
     words.join(" ").chars().take(REFUSAL_CHARS_MAX).collect()
 }
 
-/// The line about an object of somebody else in the message of the condition.
-pub(crate) fn find_foreign<'a>(condition: &'a str, object: &str) -> Option<&'a str> {
-    let start = format!("{object}: {BELONGS}");
-    condition.lines().find(|line| line.starts_with(&start))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -354,18 +347,5 @@ mod tests {
                 assert!(!blocks.holds(step), "{step}");
             }
         }
-    }
-
-    #[test]
-    fn a_foreign_object_is_found_in_the_condition() {
-        let one = |name: &str| {
-            let object = format!("Service {name}");
-            Problem::foreign_object(object, None, Blocks::Nothing).to_string()
-        };
-        let condition = [one("web-server"), one("web")].join("\n");
-        assert_eq!(find_foreign(&condition, "Service web"), Some(&*one("web")));
-        assert_eq!(find_foreign(&one("web-server"), "Service web"), None);
-        let refused = Problem::refused("Service web".into(), "no", Blocks::Nothing);
-        assert_eq!(find_foreign(&refused.to_string(), "Service web"), None);
     }
 }

@@ -18,6 +18,7 @@ use super::{Summary, conditions, not_ready_for_jobs, once, snapshot};
 use crate::crd::{
     ConsulCluster, ConsulRestore, ConsulRestoreStatus, ConsulSnapshot, JobPhase, RestoreSource,
 };
+use crate::problem::Problem;
 
 /// Delay while waiting.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -30,6 +31,8 @@ pub(crate) struct Input<'a> {
     pub restore: &'a ConsulRestore,
     /// Its cluster.
     pub cluster: Option<&'a ConsulCluster>,
+    /// Set if the Service with the cluster's name belongs to somebody else.
+    pub foreign_service: Option<Problem>,
     /// The ConsulSnapshot in its source, if it exists.
     pub snapshot: Option<&'a ConsulSnapshot>,
     /// The restores that were started on the cluster's data.
@@ -212,7 +215,9 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> (Summary, JobA
             );
         }
     };
-    if let Some((reason, why)) = not_ready_for_jobs(&spec.cluster, input.cluster) {
+    if let Some((reason, why)) =
+        not_ready_for_jobs(&spec.cluster, input.cluster, input.foreign_service.as_ref())
+    {
         return waits(reason, why);
     }
     let (Some(cluster), Some(image)) = (input.cluster, input.image) else {

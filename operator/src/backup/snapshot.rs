@@ -11,6 +11,7 @@ use super::job_status::JobStatus;
 use super::location::Location;
 use super::{SCHEDULE, Summary, conditions, hibernates, not_ready_for_jobs, once};
 use crate::crd::{ConsulCluster, ConsulSnapshot, ConsulSnapshotStatus, JobPhase};
+use crate::problem::Problem;
 
 /// Number of retries, for problems that pass.
 const RETRIES: i32 = 2;
@@ -23,6 +24,8 @@ pub(crate) struct Input<'a> {
     pub snapshot: &'a ConsulSnapshot,
     /// Its cluster.
     pub cluster: Option<&'a ConsulCluster>,
+    /// Set if the Service with the cluster's name belongs to somebody else.
+    pub foreign_service: Option<Problem>,
     /// State of its Job.
     pub job: JobStatus,
     /// Agent image. None if neither the cluster's spec nor the operator has one.
@@ -208,7 +211,9 @@ fn summary(phase: JobPhase, reason: &'static str, message: String) -> Summary {
 
 fn absent(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> (Summary, JobAction) {
     let spec = &input.snapshot.spec;
-    if let Some((reason, why)) = not_ready_for_jobs(&spec.cluster, input.cluster) {
+    if let Some((reason, why)) =
+        not_ready_for_jobs(&spec.cluster, input.cluster, input.foreign_service.as_ref())
+    {
         return (summary(JobPhase::Pending, reason, why), JobAction::Nothing);
     }
     let (Some(cluster), Some(image)) = (input.cluster, input.image) else {

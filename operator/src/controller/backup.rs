@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
+use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{
     ApiResource, DeleteParams, DynamicObject, ListParams, Patch, Preconditions, PropagationPolicy,
@@ -29,7 +29,8 @@ use crate::crd::{
 };
 use crate::driver::kube::client::watch_settings;
 use crate::driver::kube::events::ClusterEvent;
-use crate::driver::kube::{Error, Shared, patch_params, pod_refusal, post_params};
+use crate::driver::kube::{Error, Shared, foreign_service, patch_params, pod_refusal, post_params};
+use crate::problem::Problem;
 
 mod records;
 
@@ -219,9 +220,12 @@ impl Worker {
         let cluster = self.cluster(namespace, &found.spec.cluster).await?;
         let job = self.job(namespace, &snapshot::job_owner(&found)).await?;
         let expired = self.expired(namespace, &found, &job).await?;
+        let before = found.status.clone().unwrap_or_default();
+        let target = cluster.as_ref().filter(|_| !before.phase.is_final());
         let decision = snapshot::decide(&snapshot::Input {
             snapshot: &found,
             cluster: cluster.as_ref(),
+            foreign_service: self.foreign_service(namespace, target).await?,
             image: self.image(cluster.as_ref()),
             job,
             expired,
@@ -240,7 +244,6 @@ impl Worker {
             }
         }
         self.forget(&api, namespace, &decision.forget).await?;
-        let before = found.status.clone().unwrap_or_default();
         let ends = decision.status.phase.is_final() && !before.phase.is_final();
         if ends && decision.status.phase == JobPhase::Completed {
             let noted = self.note_backup(namespace, &found, &decision.status).await;
@@ -374,6 +377,7 @@ impl Worker {
         let decision = restore::decide(&restore::Input {
             restore: &found,
             cluster: cluster.as_ref(),
+            foreign_service: self.foreign_service(namespace, cluster.as_ref()).await?,
             snapshot: source.as_ref(),
             started: &records.entries(),
             job: self.job(namespace, &job_owner).await?,
@@ -410,6 +414,22 @@ impl Worker {
 
     async fn cluster(&self, namespace: &str, name: &str) -> Result<Option<ConsulCluster>, Error> {
         Ok(self.api::<ConsulCluster>(namespace).get_opt(name).await?)
+    }
+
+    /// The problem if the Service with the cluster's name belongs to somebody else.
+    async fn foreign_service(
+        &self,
+        namespace: &str,
+        cluster: Option<&ConsulCluster>,
+    ) -> Result<Option<Problem>, Error> {
+        let Some(cluster) = cluster else {
+            return Ok(None);
+        };
+        let found = self
+            .api::<Service>(namespace)
+            .get_opt(&cluster.name_any())
+            .await?;
+        Ok(found.and_then(|service| foreign_service(&service.metadata, cluster)))
     }
 
     /// Agent image: from the cluster's spec, else the operator's default, which is known to support

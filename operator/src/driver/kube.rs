@@ -49,6 +49,7 @@ pub(crate) use external_access::recorded_address;
 use objects::Kind;
 use observe::KubeObjects;
 use ownership::Ownership;
+pub(crate) use ownership::foreign_service;
 pub(crate) use pod_status::is_ready;
 pub(crate) use read::pod_refusal;
 pub(crate) use security::{SecurityOutcome, credentials_by_pod, read_cluster_secrets};

@@ -431,6 +431,19 @@ async fn a_snapshot_waits_while_the_service_belongs_to_somebody_else() {
     assert_eq!(scene.snapshot("now").await["phase"], "Running");
 }
 
+#[tokio::test]
+async fn only_the_service_of_the_cluster_holds_a_snapshot_up_also_before_the_status_says_so() {
+    for (name, wanted) in [("demo", "Pending"), ("demo-server", "Running")] {
+        let scene = Scene::new(json!({"servers": 1})).await;
+        let service = json!({"metadata": {"name": name, "labels": {"app": "shop"}}});
+        scene.platform.world().remove("services", name);
+        scene.platform.world().store("services", name, service);
+        let spec = json!({"cluster": "demo", "destination": claim()});
+        scene.make("ConsulSnapshot", "now", spec);
+        assert_eq!(scene.snapshot("now").await["phase"], wanted, "{name}");
+    }
+}
+
 /// A policy protects one of them, and another one cannot be read.
 #[tokio::test]
 async fn a_snapshot_that_cannot_be_deleted_or_read_does_not_stop_its_schedule() {

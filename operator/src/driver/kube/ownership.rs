@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 
 use super::names;
 use crate::crd::ConsulCluster;
+use crate::problem::{Blocks, Problem};
 
 /// Annotation of Helm: name of the release that installed an object.
 const HELM_RELEASE: &str = "meta.helm.sh/release-name";
@@ -58,6 +59,19 @@ pub(super) fn ownership(object: &ObjectMeta, cluster: &ConsulCluster) -> Ownersh
         .as_ref()
         .and_then(|all| all.get(HELM_RELEASE));
     Ownership::Foreign(release.map(|release| format!("Helm release {release}")))
+}
+
+/// The problem if a Service with the name of one of the cluster's belongs to somebody else.
+pub(crate) fn foreign_service(service: &ObjectMeta, cluster: &ConsulCluster) -> Option<Problem> {
+    let Ownership::Foreign(owner) = ownership(service, cluster) else {
+        return None;
+    };
+    let object = format!("Service {}", service.name.as_deref().unwrap_or_default());
+    Some(Problem::foreign_object(
+        object,
+        owner.as_deref(),
+        Blocks::Nothing,
+    ))
 }
 
 /// Whether a server of the cluster may use this volume claim. A StatefulSet labels its claims, so
