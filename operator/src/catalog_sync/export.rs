@@ -21,6 +21,20 @@ pub use removal::removal;
 
 type Id = Arc<str>;
 
+/// Why a transaction failed as a whole.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// Consul rejected a field that was left out already.
+    #[error("unknown field {0:?}")]
+    UnknownField(OptionalField),
+    /// Consul refused an operation that is not about an instance, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    /// The response is incomplete.
+    #[error("the response to a transaction lacks the node")]
+    NoNode,
+}
+
 /// Limits for the instances of one Service and of one sync, which the operator reads back whole.
 const SERVICE_BYTES_MAX: usize = 4 << 20;
 const SYNC_BYTES_MAX: usize = 32 << 20;
@@ -162,10 +176,10 @@ impl Planner {
     ///
     /// # Errors
     /// Consul's reason, if it refused more than single instances.
-    pub fn record(&mut self, transaction: Transaction, outcome: Outcome) -> Result<(), String> {
+    pub fn record(&mut self, transaction: Transaction, outcome: Outcome) -> Result<(), Error> {
         if let Some(field) = outcome.unknown {
             if self.unknown.contains(&field) {
-                return Err(format!("unknown field {field:?}"));
+                return Err(Error::UnknownField(field));
             }
             self.unknown.push(field);
             return Ok(());
@@ -178,7 +192,7 @@ impl Planner {
             let operation = position.and_then(|position| transaction.operations.get(position));
             let Some(id) = operation.and_then(Operation::instance_id) else {
                 self.forget_catalog();
-                return Err(excerpt(&error.what));
+                return Err(Error::Refused(excerpt(&error.what)));
             };
             self.refused
                 .entry(Arc::clone(id))
@@ -191,7 +205,7 @@ impl Planner {
         let mut results = outcome.results.into_iter().flatten();
         let Some(node) = results.find_map(|result| result.node) else {
             self.forget_catalog();
-            return Err("the response to a transaction lacks the node".to_owned());
+            return Err(Error::NoNode);
         };
         registered.node = Some(node);
         transaction

@@ -27,7 +27,7 @@ pub use launch::program;
 pub use log_evidence::Evidence;
 use process::Identity;
 use process_tracker::TrackedProcess;
-pub use tokens::Tokens;
+pub use tokens::{Error as TokensError, Tokens};
 
 use super::{Driver, agent_query};
 use crate::crd::ConsulCluster;
@@ -49,6 +49,15 @@ pub enum Error {
         /// Error of the system.
         source: std::io::Error,
     },
+    /// The given agent binary cannot be run.
+    #[error("{} is not an executable file; set the path of the agent binary with --agent", .0.display())]
+    NotExecutable(PathBuf),
+    /// The agent binary is neither at this path beside the operator's own, nor on PATH.
+    #[error(
+        "agent binary not found{} or on PATH; build it with `cargo build -p agent`, or set its path with --agent",
+        .0.as_ref().map_or_else(String::new, |path| format!(" as {}", path.display()))
+    )]
+    FindProgram(Option<PathBuf>),
     /// A process cannot be signalled.
     #[error("cannot stop {name} (process {pid}): {source}")]
     Signal {

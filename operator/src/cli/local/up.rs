@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use k8s_openapi::jiff::Timestamp;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -180,7 +180,7 @@ impl Up {
             .agent
             .as_deref()
             .or(resumed.as_ref().map(Local::program));
-        let program = program(agent).map_err(|text| anyhow!(text))?;
+        let program = program(agent)?;
         let name = cluster.metadata.name.clone().unwrap_or_default();
         if let Some(base) = args.bind_base {
             address::check(base)?;
@@ -551,7 +551,7 @@ fn read_cluster(path: &Path) -> Result<ConsulCluster> {
 
 /// Checks that running agents will answer the operator while they are replaced.
 fn check_tokens(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
-    Tokens::check_change(&before.spec, &now.spec).map_err(|text| anyhow!(text))
+    Ok(Tokens::check_change(&before.spec, &now.spec)?)
 }
 
 /// Checks the fields that cannot change. The CRD has the same rules for the API server.

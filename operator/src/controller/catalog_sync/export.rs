@@ -198,6 +198,6 @@ impl Export<'_> {
             self.meter.errors.inc();
         }
         let recorded = locked(&self.planner).record(transaction, outcome);
-        recorded.map_err(|reason| refusal(&reason))
+        recorded.map_err(|error| refusal(&error.to_string()))
     }
 }

@@ -223,7 +223,7 @@ fn signal(name: &str, identity: Identity, signal: Signal) -> Result<(), Error> {
 ///
 /// # Errors
 /// Where it was searched.
-pub fn program(given: Option<&Path>) -> Result<PathBuf, String> {
+pub fn program(given: Option<&Path>) -> Result<PathBuf, Error> {
     let runs = |path: &Path| {
         rustix::fs::access(path, rustix::fs::Access::EXEC_OK).is_ok() && path.is_file()
     };
@@ -232,10 +232,7 @@ pub fn program(given: Option<&Path>) -> Result<PathBuf, String> {
         return if runs(path) {
             Ok(resolve(path))
         } else {
-            Err(format!(
-                "{} is not an executable file; set the path of the agent binary with --agent",
-                path.display()
-            ))
+            Err(Error::NotExecutable(path.to_owned()))
         };
     }
     let own = std::env::current_exe().ok();
@@ -250,8 +247,7 @@ pub fn program(given: Option<&Path>) -> Result<PathBuf, String> {
     let on_path = std::env::split_paths(&path)
         .map(|dir| dir.join("agent"))
         .find(|path| runs(path));
-    on_path.map(|path| resolve(&path)).ok_or_else(|| {
-        let beside = beside.map_or_else(String::new, |path| format!(" as {}", path.display()));
-        format!("agent binary not found{beside} or on PATH; build it with `cargo build -p agent`, or set its path with --agent")
-    })
+    on_path
+        .map(|path| resolve(&path))
+        .ok_or(Error::FindProgram(beside))
 }

@@ -1,6 +1,6 @@
 //! Tokens for agents that deny requests without one.
 
-use agent_client::{Client, Error};
+use agent_client::Client;
 use agent_types::Secret;
 
 use crate::crd::ConsulClusterSpec;
@@ -16,16 +16,33 @@ pub struct Tokens {
     recovery: Option<Secret>,
 }
 
+/// Why the agents would not answer the operator.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The configuration lacks these tokens.
+    #[error(
+        "spec.config.acl: default_policy is \"deny\", but {} {} missing; set each to a new UUID, which `operator local` needs to query the agents",
+        .0.join(" and "),
+        if .0.len() == 1 { "is" } else { "are" }
+    )]
+    Read(Vec<String>),
+    /// The running agents do not know the new tokens.
+    #[error(
+        "spec.config.acl: the running agents do not have tokens.initial_management and tokens.agent_recovery yet; set them with default_policy: allow first, or run `operator local down` first"
+    )]
+    Change,
+}
+
 impl Tokens {
     /// Reads the tokens from the agents' configuration.
     ///
     /// # Errors
     /// The agents would not answer the operator: what is missing.
-    pub fn read(spec: &ConsulClusterSpec) -> Result<Self, String> {
+    pub fn read(spec: &ConsulClusterSpec) -> Result<Self, Error> {
         Tokens::of(AgentAcl::of(spec))
     }
 
-    fn of(acl: AgentAcl) -> Result<Self, String> {
+    fn of(acl: AgentAcl) -> Result<Self, Error> {
         if !acl.denies() {
             return Ok(Tokens::default());
         }
@@ -39,13 +56,7 @@ impl Tokens {
             .map(|(name, _)| format!("tokens.{name}"))
             .collect();
         if !missing.is_empty() {
-            return Err(format!(
-                "spec.config.acl: default_policy is \"deny\", but {} missing; set each to a new UUID, which `operator local` needs to query the agents",
-                match missing.as_slice() {
-                    [one] => format!("{one} is"),
-                    _ => format!("{} are", missing.join(" and ")),
-                }
-            ));
+            return Err(Error::Read(missing));
         }
         Ok(Tokens {
             management: acl.management,
@@ -58,7 +69,7 @@ impl Tokens {
     ///
     /// # Errors
     /// What to do first.
-    pub fn check_change(before: &ConsulClusterSpec, now: &ConsulClusterSpec) -> Result<(), String> {
+    pub fn check_change(before: &ConsulClusterSpec, now: &ConsulClusterSpec) -> Result<(), Error> {
         let (before, now) = (AgentAcl::of(before), AgentAcl::of(now));
         if !before.enabled || !now.denies() {
             return Ok(());
@@ -71,10 +82,7 @@ impl Tokens {
         };
         match Tokens::of(known) == Tokens::of(now) {
             true => Ok(()),
-            false => Err(
-                "spec.config.acl: the running agents do not have tokens.initial_management and tokens.agent_recovery yet; set them with default_policy: allow first, or run `operator local down` first"
-                    .to_owned(),
-            ),
+            false => Err(Error::Change),
         }
     }
 
@@ -82,7 +90,7 @@ impl Tokens {
     ///
     /// # Errors
     /// The token cannot be sent.
-    pub fn for_servers(&self, client: &Client) -> Result<Client, Error> {
+    pub fn for_servers(&self, client: &Client) -> Result<Client, agent_client::Error> {
         with(client, self.management.as_ref())
     }
 
@@ -90,12 +98,12 @@ impl Tokens {
     ///
     /// # Errors
     /// The token cannot be sent.
-    pub fn for_agent(&self, client: &Client) -> Result<Client, Error> {
+    pub fn for_agent(&self, client: &Client) -> Result<Client, agent_client::Error> {
         with(client, self.recovery.as_ref())
     }
 }
 
-fn with(client: &Client, token: Option<&Secret>) -> Result<Client, Error> {
+fn with(client: &Client, token: Option<&Secret>) -> Result<Client, agent_client::Error> {
     match token {
         Some(Secret(token)) => client.with_token(token),
         None => Ok(client.clone()),
@@ -118,12 +126,14 @@ mod tests {
             let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
             Tokens::read(&spec(json!({ "acl": acl })))
         };
-        let missing = read(json!({})).unwrap_err();
+        let missing = read(json!({})).unwrap_err().to_string();
         assert!(
             missing.contains("tokens.initial_management and tokens.agent_recovery are missing"),
             "{missing}"
         );
-        let missing = read(json!({"master": "a", "agent_recovery": ""})).unwrap_err();
+        let missing = read(json!({"master": "a", "agent_recovery": ""}))
+            .unwrap_err()
+            .to_string();
         assert!(
             missing.contains(", but tokens.agent_recovery is missing"),
             "{missing}"
