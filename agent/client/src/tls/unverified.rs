@@ -7,21 +7,17 @@ use aes::{Aes128, Aes256};
 use cbc::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, KeyIvInit as _};
 use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use tokio_rustls::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
-};
 use tokio_rustls::rustls::crypto::cipher::{
     AeadKey, InboundOpaqueMessage, InboundPlainMessage, KeyBlockShape, MessageDecrypter,
     MessageEncrypter, OutboundOpaqueMessage, OutboundPlainMessage, PrefixedPayload,
     Tls12AeadAlgorithm, UnsupportedOperationError, make_tls12_aad,
 };
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{
-    CipherSuite, CipherSuiteCommon, ClientConfig, ConnectionTrafficSecrets, DigitallySignedStruct,
-    Error as TlsError, SignatureScheme, SupportedCipherSuite, Tls12CipherSuite,
+    CipherSuite, CipherSuiteCommon, ClientConfig, ConnectionTrafficSecrets, Error as TlsError,
+    SupportedCipherSuite, Tls12CipherSuite,
 };
 
-use super::{Error, builder, crypto_provider};
+use super::{ChainVerifier, Error, builder, crypto_provider};
 
 /// Lengths of an AES block and of HMAC-SHA1, in bytes.
 const BLOCK_LEN: usize = 16;
@@ -67,55 +63,12 @@ pub fn unverified() -> Result<Arc<ClientConfig>, Error> {
     let mut provider = crypto_provider();
     let cbc = CBC_SUITES.iter().map(SupportedCipherSuite::Tls12);
     provider.cipher_suites.extend(cbc);
-    let mut schemes = provider
-        .signature_verification_algorithms
-        .supported_schemes();
-    schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
-    let config = builder(Arc::new(provider))?
+    let provider = Arc::new(provider);
+    let config = builder(Arc::clone(&provider))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody(schemes)))
+        .with_custom_certificate_verifier(Arc::new(ChainVerifier::unchecked(provider)))
         .with_no_client_auth();
     Ok(Arc::new(config))
-}
-
-/// Does not check the handshake's signature either: it would only show that the server has the key of a certificate
-/// that anybody could have made.
-#[derive(Debug)]
-struct Anybody(Vec<SignatureScheme>);
-
-impl ServerCertVerifier for Anybody {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, TlsError> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.clone()
-    }
 }
 
 /// AES-CBC with HMAC-SHA1 (RFC 5246, section 6.2.3.2), with the length of its key in bytes. It does not run in constant

@@ -18,41 +18,59 @@ use x509_parser::time::ASN1Time;
 /// A certificate verifier for servers that checks the chain and optionally the server name.
 #[derive(Debug)]
 pub struct ChainVerifier {
-    roots: Option<Arc<RootCertStore>>,
+    trust: Trust,
     provider: Arc<CryptoProvider>,
-    by_name: bool,
-    /// Whether a server may show a trusted CA certificate as its own.
-    accepts_roots: bool,
+}
+
+/// Which servers are accepted.
+#[derive(Debug)]
+enum Trust {
+    /// Those with a certificate of these CAs.
+    Roots {
+        roots: Arc<RootCertStore>,
+        by_name: bool,
+        /// Whether a server may show a trusted CA certificate as its own.
+        accepts_roots: bool,
+    },
+    /// Those that have the key of their certificate.
+    AnyCertificate,
+    /// All, so also those with certificates or keys that the provider cannot read.
+    Unchecked,
 }
 
 impl ChainVerifier {
     /// Trusts certificates issued by these CAs. With `by_name`, the server name must match too.
     pub fn new(roots: Arc<RootCertStore>, provider: Arc<CryptoProvider>, by_name: bool) -> Self {
-        Self {
-            roots: Some(roots),
-            provider,
+        let trust = Trust::Roots {
+            roots,
             by_name,
             accepts_roots: false,
-        }
+        };
+        Self { trust, provider }
     }
 
     /// Verifies as Go does, which also accepts a self-signed certificate that is trusted. `openssl req -x509` marks
     /// these as CAs.
     pub(super) fn of_services(roots: Arc<RootCertStore>, provider: Arc<CryptoProvider>) -> Self {
-        Self {
+        let trust = Trust::Roots {
+            roots,
+            by_name: true,
             accepts_roots: true,
-            ..Self::new(roots, provider, true)
-        }
+        };
+        Self { trust, provider }
     }
 
     /// Accepts any certificate. Handshake signatures are still checked.
     pub(super) fn anybody(provider: Arc<CryptoProvider>) -> Self {
-        Self {
-            roots: None,
-            provider,
-            by_name: false,
-            accepts_roots: false,
-        }
+        let trust = Trust::AnyCertificate;
+        Self { trust, provider }
+    }
+
+    /// Does not check the handshake's signature either: it would only show that the server has the key of a certificate
+    /// that anybody could have made.
+    pub(super) fn unchecked(provider: Arc<CryptoProvider>) -> Self {
+        let trust = Trust::Unchecked;
+        Self { trust, provider }
     }
 }
 
@@ -79,16 +97,21 @@ impl ServerCertVerifier for ChainVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        let Some(roots) = &self.roots else {
+        let Trust::Roots {
+            roots,
+            by_name,
+            accepts_roots,
+        } = &self.trust
+        else {
             return Ok(ServerCertVerified::assertion());
         };
         let cert = ParsedCertificate::try_from(own)?;
         let known = self.provider.signature_verification_algorithms.all;
         let chain = verify_server_cert_signed_by_trust_anchor(&cert, roots, between, now, known);
-        if chain.is_err() && !(self.accepts_roots && is_valid_root(own, roots, now)) {
+        if chain.is_err() && !(*accepts_roots && is_valid_root(own, roots, now)) {
             chain?;
         }
-        if self.by_name {
+        if *by_name {
             verify_server_name(&cert, name)?;
         }
         Ok(ServerCertVerified::assertion())
@@ -100,6 +123,9 @@ impl ServerCertVerifier for ChainVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
+        if let Trust::Unchecked = self.trust {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         let known = &self.provider.signature_verification_algorithms;
         verify_tls12_signature(message, certificate, signed, known)
     }
@@ -110,13 +136,19 @@ impl ServerCertVerifier for ChainVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
+        if let Trust::Unchecked = self.trust {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         let known = &self.provider.signature_verification_algorithms;
         verify_tls13_signature(message, certificate, signed, known)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
+        let known = &self.provider.signature_verification_algorithms;
+        let mut schemes = known.supported_schemes();
+        if let Trust::Unchecked = self.trust {
+            schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
+        }
+        schemes
     }
 }
