@@ -25,6 +25,17 @@ pub enum Kind {
     Keys,
 }
 
+/// Why a list of kinds cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ParseKindsError {
+    /// The first name that is no kind.
+    #[error("unknown kind {0:?}: {choice}", choice = Kind::choice())]
+    Unknown(String),
+    /// The list has no name.
+    #[error("no kind specified: {}", Kind::choice())]
+    Empty,
+}
+
 impl Kind {
     /// All kinds, in the order of copying.
     pub const ALL: [Self; 10] = [
@@ -75,8 +86,8 @@ impl Kind {
     /// Reads names that are separated by commas, and returns the kinds in the order of copying.
     ///
     /// # Errors
-    /// A sentence about the first name that is unknown, or about an empty list.
-    pub fn parse_list(text: &str) -> Result<Vec<Self>, String> {
+    /// A name is unknown, or there is none.
+    pub fn parse_list(text: &str) -> Result<Vec<Self>, ParseKindsError> {
         let mut chosen = Vec::new();
         for name in text
             .split(',')
@@ -85,11 +96,11 @@ impl Kind {
         {
             match Self::ALL.into_iter().find(|kind| kind.name() == name) {
                 Some(kind) => chosen.push(kind),
-                None => return Err(format!("unknown kind {name:?}: {}", Self::choice())),
+                None => return Err(ParseKindsError::Unknown(name.to_owned())),
             }
         }
         if chosen.is_empty() {
-            return Err(format!("no kind specified: {}", Self::choice()));
+            return Err(ParseKindsError::Empty);
         }
         chosen.sort_unstable();
         chosen.dedup();
@@ -117,7 +128,7 @@ mod tests {
     #[test]
     fn unknown_and_missing_names_are_refused_with_the_choice() {
         for (text, wanted) in [("keys,locks", "\"locks\""), (" ,", "no kind specified")] {
-            let error = Kind::parse_list(text).unwrap_err();
+            let error = Kind::parse_list(text).unwrap_err().to_string();
             assert!(error.contains(wanted), "{error}");
             assert!(error.contains("choose from policies, roles"), "{error}");
         }

@@ -21,7 +21,7 @@ mod side;
 mod tally;
 
 pub use catalog::CatalogScope;
-pub use kind::Kind;
+pub use kind::{Kind, ParseKindsError};
 pub use migration::{Migration, Options, Validate};
 pub use object::Omission;
 pub use report::{Phase, report};
