@@ -137,21 +137,24 @@ async fn ask_provider(env: &Env, entry: &str) -> Result<Vec<String>, String> {
         Provider::Cloud(search) => {
             let found = search
                 .addresses(net, &*env.clock, &|name| std::env::var(name).ok())
-                .await?;
+                .await
+                .map_err(|error| error.to_string())?;
             Ok(found.iter().map(ToString::to_string).collect())
         }
     }
 }
 
 fn parse(entry: &str) -> Result<Provider, String> {
-    let mut settings = Arguments::parse(entry)?;
+    let mut settings = Arguments::parse(entry).map_err(|error| error.to_string())?;
     match settings.take("provider").as_deref() {
         Some("k8s") => pod_query(settings).map(Provider::Kubernetes),
         Some(other) if OTHERS.contains(&other) => {
             Err(format!("provider={other} is not supported: {ALTERNATIVE}"))
         }
         Some(other) => match Search::new(other, settings) {
-            Some(search) => Ok(Provider::Cloud(Box::new(search?))),
+            Some(search) => Ok(Provider::Cloud(Box::new(
+                search.map_err(|error| error.to_string())?,
+            ))),
             None => Err(format!("unknown provider {other:?}: {ALTERNATIVE}")),
         },
         None => Err(format!("no provider is set: {ALTERNATIVE}")),

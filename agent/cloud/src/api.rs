@@ -29,6 +29,32 @@ const MESSAGE_CHARS_MAX: usize = 500;
 
 pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
 
+/// Why a request to a cloud failed, or was not sent. A server is named by its scheme, host and port.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Send(#[from] NoAnswer),
+    #[error("{server} answered {status}{details}{}", after(*.attempts))]
+    Refused {
+        server: String,
+        status: u16,
+        details: String,
+        attempts: u32,
+    },
+    #[error("the response of {0} does not have the format of this API: check the endpoint")]
+    Decode(String),
+    #[error("the list of {0} has more than {PAGES_MAX} pages: narrow the search")]
+    TooManyPages(String),
+    #[error("{}", without_path(.0))]
+    ReadToken(Box<text_file::Error>),
+    #[error("the file is empty")]
+    EmptyToken,
+    #[error("{0} is no URL that begins with http:// or https://")]
+    ParseUrl(String),
+    #[error("{name} names {server}: use https, unless it is this machine")]
+    PlainText { name: String, server: String },
+}
+
 /// What one search uses.
 #[derive(Clone)]
 pub(crate) struct Context<'a> {
@@ -60,7 +86,7 @@ impl Context<'_> {
         headers: Headers<'_>,
         body: &str,
         secret: Option<&str>,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, Error> {
         let attempt = || {
             ask(
                 &self.transport,
@@ -79,7 +105,7 @@ impl Context<'_> {
         &self,
         url: &Url,
         token: &str,
-    ) -> Result<T, String> {
+    ) -> Result<T, Error> {
         let headers = [("authorization", format!("Bearer {token}"))];
         json(
             url,
@@ -95,7 +121,7 @@ impl Context<'_> {
         url: &Url,
         fields: &[(&str, &str)],
         secret: (&str, &str),
-    ) -> Result<String, String> {
+    ) -> Result<String, Error> {
         let body = form(fields.iter().copied().chain([secret]));
         let headers = [("content-type", FORM.to_owned())];
         access_token(
@@ -137,8 +163,8 @@ pub(crate) async fn ask(
     Ok(answer)
 }
 
-/// Turns an answer that is no success into its sentence.
-pub(crate) fn successful(url: &Url, answer: Answer) -> Result<Answer, String> {
+/// Turns an answer that is no success into an error.
+pub(crate) fn successful(url: &Url, answer: Answer) -> Result<Answer, Error> {
     if answer.status.is_success() {
         return Ok(answer);
     }
@@ -155,46 +181,45 @@ pub(crate) fn successful(url: &Url, answer: Answer) -> Result<Answer, String> {
     Err(refusal(url, &answer, code.as_deref(), message.as_deref()))
 }
 
-/// The sentence about a server that refused, in its own words.
+/// The error for a server that refused, in its own words.
 pub(crate) fn refusal(
     url: &Url,
     answer: &Answer,
     code: Option<&str>,
     message: Option<&str>,
-) -> String {
-    let mut text = format!("{} answered {}", server(url), answer.status.as_u16());
+) -> Error {
+    let mut details = String::new();
     for (separator, part) in [(" ", code), (": ", message)] {
         // The operator shows the last line of the output.
         let words: Vec<&str> = part.unwrap_or_default().split_whitespace().collect();
         if !words.is_empty() {
-            text.push_str(separator);
-            text.extend(words.join(" ").chars().take(MESSAGE_CHARS_MAX));
+            details.push_str(separator);
+            details.extend(words.join(" ").chars().take(MESSAGE_CHARS_MAX));
         }
     }
-    text + &after(answer.attempts)
+    Error::Refused {
+        server: server(url),
+        status: answer.status.as_u16(),
+        details,
+        attempts: answer.attempts,
+    }
 }
 
 /// Parses a JSON body. The parser's own message could quote a secret.
-pub(crate) fn json<T: DeserializeOwned>(url: &Url, answer: &Answer) -> Result<T, String> {
+pub(crate) fn json<T: DeserializeOwned>(url: &Url, answer: &Answer) -> Result<T, Error> {
     serde_json::from_slice(&answer.body).map_err(|_| unexpected(url))
 }
 
-pub(crate) fn unexpected(url: &Url) -> String {
-    format!(
-        "the response of {} does not have the format of this API: check the endpoint",
-        server(url)
-    )
+pub(crate) fn unexpected(url: &Url) -> Error {
+    Error::Decode(server(url))
 }
 
-pub(crate) fn too_many_pages(url: &Url) -> String {
-    format!(
-        "the list of {} has more than {PAGES_MAX} pages: narrow the search",
-        server(url)
-    )
+pub(crate) fn too_many_pages(url: &Url) -> Error {
+    Error::TooManyPages(server(url))
 }
 
 /// The token in a response of OAuth 2.0.
-pub(crate) fn access_token(url: &Url, answer: &Answer) -> Result<String, String> {
+pub(crate) fn access_token(url: &Url, answer: &Answer) -> Result<String, Error> {
     #[derive(Deserialize)]
     struct Issued {
         access_token: String,
@@ -208,27 +233,31 @@ pub(crate) fn form<'a>(fields: impl IntoIterator<Item = (&'a str, &'a str)>) -> 
 
 /// Reads a token from a file. This happens for each request, because the kubelet replaces the token before it expires.
 /// Errors do not name the file.
-pub(crate) fn read_token(file: &str) -> Result<String, String> {
-    let text = text_file::read(file).map_err(|error| match error {
-        text_file::Error::Read { source, .. } => source.to_string(),
-        text_file::Error::NotText { source, .. } => source.to_string(),
-        text_file::Error::TooLarge { .. } => "the file is too large for a token".to_owned(),
-    })?;
+pub(crate) fn read_token(file: &str) -> Result<String, Error> {
+    let text = text_file::read(file).map_err(|error| Error::ReadToken(Box::new(error)))?;
     match text.trim() {
-        "" => Err("the file is empty".to_owned()),
+        "" => Err(Error::EmptyToken),
         token => Ok(token.to_owned()),
     }
 }
 
+fn without_path(error: &text_file::Error) -> String {
+    match error {
+        text_file::Error::Read { source, .. } => source.to_string(),
+        text_file::Error::NotText { source, .. } => source.to_string(),
+        text_file::Error::TooLarge { .. } => "the file is too large for a token".to_owned(),
+    }
+}
+
 /// Parses the URL in a variable or an argument.
-pub(crate) fn http_url(name: &str, text: &str) -> Result<Url, String> {
+pub(crate) fn http_url(name: &str, text: &str) -> Result<Url, Error> {
     let url = Url::parse(text).ok();
     url.filter(|url| matches!(url.scheme(), "http" | "https"))
-        .ok_or_else(|| format!("{name} is no URL that begins with http:// or https://"))
+        .ok_or_else(|| Error::ParseUrl(name.to_owned()))
 }
 
 /// Refuses a URL to which secrets would travel over the network in plain text.
-pub(crate) fn confidential(name: &str, url: Url) -> Result<Url, String> {
+pub(crate) fn confidential(name: &str, url: Url) -> Result<Url, Error> {
     let is_local = match url.host() {
         Some(Host::Domain(name)) => name == "localhost",
         Some(Host::Ipv4(ip)) => ip.is_loopback(),
@@ -237,10 +266,10 @@ pub(crate) fn confidential(name: &str, url: Url) -> Result<Url, String> {
     };
     match is_local || url.scheme() == "https" {
         true => Ok(url),
-        false => Err(format!(
-            "{name} names {}: use https, unless it is this machine",
-            server(&url)
-        )),
+        false => Err(Error::PlainText {
+            name: name.to_owned(),
+            server: server(&url),
+        }),
     }
 }
 

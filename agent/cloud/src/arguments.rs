@@ -4,10 +4,41 @@ use std::collections::BTreeMap;
 
 use url::Url;
 
-use crate::api::http_url;
+use crate::api::{self, http_url};
 
 /// Arguments whose values are never shown.
 const SECRETS: [&str; 3] = ["access_key_id", "secret_access_key", "session_token"];
+
+/// What is wrong with the arguments. It has no values, which may be secrets.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A word has no `=`.
+    #[error("a setting has no value")]
+    NoValue,
+    /// The name at this position, counted from 1, is invalid.
+    #[error(
+        "setting number {0} has no valid name: a value with spaces needs double quotes around it"
+    )]
+    ParseName(usize),
+    /// The value of this argument is invalid, for this reason.
+    #[error("{0}: {1}")]
+    ParseValue(String, &'static str),
+    /// This argument is repeated.
+    #[error("{0} is set twice")]
+    Duplicate(String),
+    /// Only one of these two is set.
+    #[error("set both {0} and {1}, or neither")]
+    HalfPair(&'static str, &'static str),
+    /// `endpoint` is no URL.
+    #[error(transparent)]
+    ParseEndpoint(#[from] api::Error),
+    /// `endpoint` has a part that may be secret.
+    #[error("endpoint cannot have a user, a password or a query: remove it")]
+    EndpointWithSecret,
+    /// The provider does not have this argument, but those.
+    #[error("unknown setting {0:?}: the settings are {known}", known = .1.join(", "))]
+    Unknown(String, Vec<&'static str>),
+}
 
 /// The arguments of one entry of `retry_join`. Errors contain no values, which may be secrets.
 #[derive(Clone)]
@@ -22,25 +53,22 @@ impl Arguments {
     ///
     /// # Errors
     /// What is wrong with the syntax.
-    pub fn parse(entry: &str) -> Result<Self, String> {
+    pub fn parse(entry: &str) -> Result<Self, Error> {
         let mut given = BTreeMap::new();
         let mut rest = entry.trim();
         while !rest.is_empty() {
-            let (key, after) = rest.split_once('=').ok_or("a setting has no value")?;
+            let (key, after) = rest.split_once('=').ok_or(Error::NoValue)?;
             let key = key.trim();
             // It may be the rest of a secret that lacks its quotes.
             if !(1..=32).contains(&key.len())
                 || !key.bytes().all(|b| b.is_ascii_lowercase() || b == b'_')
             {
-                return Err(format!(
-                    "setting number {} has no valid name: a value with spaces needs double quotes around it",
-                    given.len() + 1
-                ));
+                return Err(Error::ParseName(given.len() + 1));
             }
             let (value, after) =
-                value(after.trim_start()).map_err(|why| format!("{key}: {why}"))?;
+                value(after.trim_start()).map_err(|why| Error::ParseValue(key.to_owned(), why))?;
             if given.insert(key.to_owned(), value).is_some() {
-                return Err(format!("{key} is set twice"));
+                return Err(Error::Duplicate(key.to_owned()));
             }
             rest = after.trim_start();
         }
@@ -91,30 +119,30 @@ impl Arguments {
         &mut self,
         first: &'static str,
         second: &'static str,
-    ) -> Result<Option<(String, String)>, String> {
+    ) -> Result<Option<(String, String)>, Error> {
         match (self.take(first), self.take(second)) {
             (Some(first), Some(second)) => Ok(Some((first, second))),
             (None, None) => Ok(None),
-            _ => Err(format!("set both {first} and {second}, or neither")),
+            _ => Err(Error::HalfPair(first, second)),
         }
     }
 
     /// Takes the argument `endpoint`.
-    pub(crate) fn take_endpoint(&mut self) -> Result<Option<Url>, String> {
+    pub(crate) fn take_endpoint(&mut self) -> Result<Option<Url>, Error> {
         let url = self
             .take("endpoint")
             .map(|text| http_url("endpoint", &text))
             .transpose()?;
         match url {
             Some(url) if url.authority().contains('@') || url.query().is_some() => {
-                Err("endpoint cannot have a user, a password or a query: remove it".to_owned())
+                Err(Error::EndpointWithSecret)
             }
             url => Ok(url),
         }
     }
 
     /// Refuses arguments that have not been taken.
-    pub(crate) fn finish(self) -> Result<(), String> {
+    pub(crate) fn finish(self) -> Result<(), Error> {
         match self.unknown() {
             None => Ok(()),
             Some(name) => {
@@ -124,10 +152,7 @@ impl Arguments {
                     .copied()
                     .filter(|name| *name != "provider")
                     .collect();
-                Err(format!(
-                    "unknown setting {name:?}: the settings are {}",
-                    known.join(", ")
-                ))
+                Err(Error::Unknown(name.to_owned(), known))
             }
         }
     }

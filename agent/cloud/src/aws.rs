@@ -6,9 +6,9 @@ use hyper::Method;
 use serde::Deserialize;
 use url::Url;
 
-use crate::Arguments;
 use crate::api::{self, Context};
 use crate::transport::{Answer, Headers, NoAnswer};
+use crate::{Arguments, ArgumentsError};
 use credentials::{Provider, Purpose};
 use instance::InstanceMetadata;
 
@@ -19,6 +19,32 @@ mod instance;
 mod signature;
 #[cfg(test)]
 mod tests;
+
+/// Why the instances or tasks cannot be listed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// An argument is invalid.
+    #[error(transparent)]
+    Arguments(#[from] ArgumentsError),
+    /// `tag_key` is missing.
+    #[error("set tag_key and tag_value to the tag of the servers")]
+    NoTag,
+    /// The region from this source is invalid.
+    #[error("{0} must be a name such as eu-west-1")]
+    ParseRegion(&'static str),
+    /// Neither the metadata nor the environment has the region.
+    #[error("the region is unknown, set region=REGION: {0}")]
+    FindRegion(#[source] Box<Error>),
+    /// There are no credentials.
+    #[error(transparent)]
+    Credentials(#[from] credentials::Error),
+    /// A request has no usable response.
+    #[error(transparent)]
+    Request(#[from] api::Error),
+    /// This `SERVICE:ACTION` was refused.
+    #[error("{0} failed: {1}")]
+    Call(String, #[source] api::Error),
+}
 
 /// The arguments of `provider=aws`.
 pub(crate) struct Search {
@@ -46,7 +72,7 @@ impl Search {
     pub(crate) fn new(
         mut arguments: Arguments,
         warnings: &mut Vec<&'static str>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let region = arguments
             .take("region")
             .map(|text| region("region", &text))
@@ -84,7 +110,7 @@ impl Search {
                 None
             }
         };
-        let key = key.ok_or("set tag_key and tag_value to the tag of the servers")?;
+        let key = key.ok_or(Error::NoTag)?;
         let tag = Tag {
             key,
             value: value.unwrap_or_default(),
@@ -98,7 +124,7 @@ impl Search {
         })
     }
 
-    pub(crate) async fn addresses(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, String> {
+    pub(crate) async fn addresses(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, Error> {
         let region = match &self.region {
             Some(region) => region.clone(),
             None => own_region(context).await?,
@@ -142,7 +168,7 @@ struct Client<'a> {
 
 impl Client<'_> {
     /// Calls an action, which must succeed.
-    async fn call(&self, action: &str, headers: Headers<'_>, body: &str) -> Result<Answer, String> {
+    async fn call(&self, action: &str, headers: Headers<'_>, body: &str) -> Result<Answer, Error> {
         let Context {
             transport, retries, ..
         } = self.context;
@@ -165,29 +191,33 @@ impl Client<'_> {
             )
             .await
         };
-        let answer = retries.run(attempt).await?;
+        let answer = retries.run(attempt).await.map_err(api::Error::Send)?;
         api::successful(&self.url, answer)
-            .map_err(|why| format!("{}:{action} failed: {why}", self.service))
+            .map_err(|error| Error::Call(format!("{}:{action}", self.service), error))
     }
 }
 
 /// The region of this task or instance, as in go-discover; without metadata, that of the environment.
-async fn own_region(context: &Context<'_>) -> Result<String, String> {
+async fn own_region(context: &Context<'_>) -> Result<String, Error> {
     let found = match (context.env)("ECS_CONTAINER_METADATA_URI_V4") {
-        Some(url) => region_of_task(context, &url).await,
+        Some(url) => region_of_task(context, &url).await.map_err(Error::Request),
         None => {
             let metadata = InstanceMetadata::new(context.env, &context.transport);
-            async { metadata?.region(&context.retries.without_connects()).await }.await
+            async {
+                Ok(metadata?
+                    .region(&context.retries.without_connects())
+                    .await?)
+            }
+            .await
         }
     };
     let configured = || (context.env)("AWS_REGION").or_else(|| (context.env)("AWS_DEFAULT_REGION"));
-    let found = found.or_else(|why| {
-        configured().ok_or(format!("the region is unknown, set region=REGION: {why}"))
-    })?;
+    let found =
+        found.or_else(|error| configured().ok_or_else(|| Error::FindRegion(Box::new(error))))?;
     region("the region of the metadata or of AWS_REGION", &found)
 }
 
-async fn region_of_task(context: &Context<'_>, url: &str) -> Result<String, String> {
+async fn region_of_task(context: &Context<'_>, url: &str) -> Result<String, api::Error> {
     #[derive(Deserialize)]
     struct Task {
         /// `arn:aws:ecs:REGION:ACCOUNT:task/...`
@@ -211,16 +241,16 @@ async fn region_of_task(context: &Context<'_>, url: &str) -> Result<String, Stri
 }
 
 /// Checks a region, which becomes part of a host name.
-fn region(name: &str, text: &str) -> Result<String, String> {
+fn region(name: &'static str, text: &str) -> Result<String, Error> {
     let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     match (1..=63).contains(&text.len()) && text.bytes().all(is_valid) {
         true => Ok(text.to_owned()),
-        false => Err(format!("{name} must be a name such as eu-west-1")),
+        false => Err(Error::ParseRegion(name)),
     }
 }
 
 /// URL of a service, by the variables of Amazon's SDKs.
-fn endpoint(env: crate::Variables<'_>, service: &str, region: &str) -> Result<Url, String> {
+fn endpoint(env: crate::Variables<'_>, service: &str, region: &str) -> Result<Url, api::Error> {
     let own = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
     for name in [own.as_str(), "AWS_ENDPOINT_URL"] {
         if let Some(text) = env(name) {

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use serde::Deserialize;
 use url::Url;
 
-use crate::Arguments;
 use crate::api::{self, Context, PAGES_MAX};
+use crate::{Arguments, ArgumentsError};
 use credentials::Identity;
 
 mod credentials;
@@ -16,6 +16,25 @@ mod tests;
 
 /// Azure Resource Manager in the public cloud.
 const ENDPOINT: &str = "https://management.azure.com";
+
+/// Why the network interfaces cannot be listed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Arguments(#[from] ArgumentsError),
+    #[error("set either tag_name and tag_value, or resource_group and vm_scale_set")]
+    NoSelection,
+    #[error("set subscription_id, or the environment variable ARM_SUBSCRIPTION_ID")]
+    NoSubscription,
+    #[error(transparent)]
+    Credentials(#[from] credentials::Error),
+    #[error(transparent)]
+    Request(#[from] api::Error),
+    #[error("cannot list network interfaces: {0}")]
+    List(#[source] api::Error),
+    #[error("{server} names another server for its next page: check endpoint")]
+    NextPage { server: String },
+}
 
 /// The arguments of `provider=azure`.
 pub(crate) struct Search {
@@ -64,7 +83,7 @@ impl Search {
     pub(crate) fn new(
         mut arguments: Arguments,
         warnings: &mut Vec<&'static str>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let subscription = arguments.take("subscription_id");
         let identity = Identity {
             tenant: arguments.take("tenant_id"),
@@ -84,12 +103,7 @@ impl Search {
         let selection = match (tag?, scale_set?) {
             (Some((name, value)), None) => Selection::Tag { name, value },
             (None, Some((group, name))) => Selection::ScaleSet { group, name },
-            _ => {
-                return Err(
-                    "set either tag_name and tag_value, or resource_group and vm_scale_set"
-                        .to_owned(),
-                );
-            }
+            _ => return Err(Error::NoSelection),
         };
         let endpoint = endpoint.map_or_else(|| api::http_url("endpoint", ENDPOINT), Ok)?;
         let endpoint = api::confidential("endpoint", endpoint)?;
@@ -101,13 +115,12 @@ impl Search {
         })
     }
 
-    pub(crate) async fn addresses(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, String> {
+    pub(crate) async fn addresses(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, Error> {
         let subscription = self
             .subscription
             .clone()
             .or_else(|| (context.env)("ARM_SUBSCRIPTION_ID"));
-        let subscription = subscription
-            .ok_or("set subscription_id, or the environment variable ARM_SUBSCRIPTION_ID")?;
+        let subscription = subscription.ok_or(Error::NoSubscription)?;
         let token = self
             .identity
             .access_token(context, &api::server(&self.endpoint))
@@ -116,7 +129,7 @@ impl Search {
         let mut addresses = Vec::new();
         for _ in 0..PAGES_MAX {
             let page = context.get::<Page>(&url, &token).await;
-            let page = page.map_err(|why| format!("cannot list network interfaces: {why}"))?;
+            let page = page.map_err(Error::List)?;
             let selected = page
                 .value
                 .into_iter()
@@ -134,14 +147,11 @@ impl Search {
             let next = Url::parse(&next)
                 .ok()
                 .filter(|next| next.origin() == url.origin());
-            url = next.ok_or_else(|| {
-                format!(
-                    "{} names another server for its next page: check endpoint",
-                    api::server(&url)
-                )
+            url = next.ok_or_else(|| Error::NextPage {
+                server: api::server(&url),
             })?;
         }
-        Err(api::too_many_pages(&url))
+        Err(api::too_many_pages(&url).into())
     }
 
     fn first_page(&self, subscription: &str) -> Url {

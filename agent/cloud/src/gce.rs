@@ -8,8 +8,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use url::Url;
 
-use crate::Arguments;
 use crate::api::{self, Context, PAGES_MAX};
+use crate::{Arguments, ArgumentsError};
 
 mod credentials;
 #[cfg(test)]
@@ -23,6 +23,27 @@ const ZONES_AT_ONCE: usize = 8;
 /// The parts of a list of instances that are read. A whole instance has several kilobytes.
 const INSTANCE_FIELDS: &str =
     "items(status,labels,tags/items,networkInterfaces/networkIP),nextPageToken";
+
+/// Why the instances cannot be listed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Arguments(#[from] ArgumentsError),
+    #[error("set tag_value, or label_key and label_value")]
+    NoSelection,
+    #[error("label_key and label_value can have only letters, digits, - and _")]
+    ParseLabel,
+    #[error(transparent)]
+    Endpoint(#[from] api::Error),
+    #[error(transparent)]
+    Credentials(#[from] credentials::Error),
+    #[error("compute.zones.list failed: {0}")]
+    ListZones(#[source] api::Error),
+    #[error("zone_pattern matches no zone: it must match a whole name, as us-west1-.* does")]
+    NoZone,
+    #[error("compute.instances.list failed in {zone}: {source}")]
+    ListInstances { zone: String, source: api::Error },
+}
 
 /// The arguments of `provider=gce`.
 pub(crate) struct Search {
@@ -69,7 +90,7 @@ struct Interface {
 }
 
 impl Search {
-    pub(crate) fn new(mut arguments: Arguments) -> Result<Self, String> {
+    pub(crate) fn new(mut arguments: Arguments) -> Result<Self, Error> {
         let (project, zone_pattern) = (
             arguments.take("project_name"),
             arguments.take("zone_pattern"),
@@ -91,12 +112,10 @@ impl Search {
         };
         match &label {
             None if tag.is_none() => {
-                return Err("set tag_value, or label_key and label_value".to_owned());
+                return Err(Error::NoSelection);
             }
             Some((key, value)) if !is_label(key) || !is_label(value) => {
-                return Err(
-                    "label_key and label_value can have only letters, digits, - and _".to_owned(),
-                );
+                return Err(Error::ParseLabel);
             }
             _ => {}
         }
@@ -112,7 +131,7 @@ impl Search {
         })
     }
 
-    pub(crate) async fn addresses(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, String> {
+    pub(crate) async fn addresses(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, Error> {
         let project = match &self.project {
             Some(project) => project.clone(),
             None => credentials::own_project(context).await?,
@@ -135,12 +154,9 @@ impl Search {
             filter.as_deref(),
         )
         .await;
-        let zones = zones.map_err(|why| format!("compute.zones.list failed: {why}"))?;
+        let zones = zones.map_err(Error::ListZones)?;
         if zones.is_empty() {
-            return Err(
-                "zone_pattern matches no zone: it must match a whole name, as us-west1-.* does"
-                    .to_owned(),
-            );
+            return Err(Error::NoZone);
         }
         let in_zones: Vec<_> = zones
             .iter()
@@ -158,7 +174,7 @@ impl Search {
         token: &str,
         zones: &Url,
         zone: &str,
-    ) -> Result<Vec<IpAddr>, String> {
+    ) -> Result<Vec<IpAddr>, Error> {
         let url = api::below(zones, &[zone, "instances"], &[]);
         let filter = self
             .label
@@ -166,8 +182,10 @@ impl Search {
             .map(|(key, value)| format!("labels.{key}=\"{value}\""));
         let instances =
             list::<Instance>(context, token, &url, INSTANCE_FIELDS, filter.as_deref()).await;
-        let instances =
-            instances.map_err(|why| format!("compute.instances.list failed in {zone}: {why}"))?;
+        let instances = instances.map_err(|source| Error::ListInstances {
+            zone: zone.to_owned(),
+            source,
+        })?;
         Ok(instances
             .iter()
             .filter_map(|instance| self.address(instance))
@@ -205,7 +223,7 @@ async fn list<T: DeserializeOwned>(
     url: &Url,
     fields: &str,
     filter: Option<&str>,
-) -> Result<Vec<T>, String> {
+) -> Result<Vec<T>, api::Error> {
     let (mut all, mut next) = (Vec::new(), None::<String>);
     for _ in 0..PAGES_MAX {
         let mut query = vec![("fields", fields)];

@@ -1,6 +1,6 @@
 //! Requests to clouds: the instances that `retry_join` asks for, and the credentials of AWS, which S3 uses too.
 //!
-//! The arguments of the providers are those of HashiCorp's go-discover. Errors are sentences for a log, without secrets.
+//! The arguments of the providers are those of HashiCorp's go-discover. Errors have no secrets, so they can be logged.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ mod testing;
 pub mod transport;
 
 use api::Context;
-pub use arguments::Arguments;
+pub use arguments::{Arguments, Error as ArgumentsError};
 use retries::Retries;
 use transport::Transport;
 
@@ -37,6 +37,26 @@ pub fn variable(env: Variables<'_>, name: &str) -> Option<String> {
     let value = env(name)?;
     let value = value.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
     (!value.is_empty()).then(|| value.to_owned())
+}
+
+/// Why a search cannot be set up, or has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The arguments of this provider are invalid.
+    #[error("provider={0}: {1}")]
+    Configure(String, #[source] Box<Error>),
+    /// An error of `provider=aws`.
+    #[error(transparent)]
+    Aws(#[from] aws::Error),
+    /// An error of `provider=azure`.
+    #[error(transparent)]
+    Azure(#[from] azure::Error),
+    /// An error of `provider=gce`.
+    #[error(transparent)]
+    Gce(#[from] gce::Error),
+    /// The search took too long.
+    #[error("no result within {} s", SEARCH_TIME_MAX.as_secs())]
+    TimedOut,
 }
 
 /// Which instances of which cloud to join.
@@ -54,12 +74,18 @@ enum Cloud {
 
 impl Search {
     /// Checks the arguments of a provider. `None` if it is not `aws`, `azure` or `gce`. Sends nothing.
-    pub fn new(provider: &str, arguments: Arguments) -> Option<Result<Self, String>> {
+    pub fn new(provider: &str, arguments: Arguments) -> Option<Result<Self, Error>> {
         let mut ignored = Vec::new();
         let cloud = match provider {
-            "aws" => aws::Search::new(arguments, &mut ignored).map(Cloud::Aws),
-            "azure" => azure::Search::new(arguments, &mut ignored).map(Cloud::Azure),
-            "gce" => gce::Search::new(arguments).map(Cloud::Gce),
+            "aws" => aws::Search::new(arguments, &mut ignored)
+                .map(Cloud::Aws)
+                .map_err(Error::Aws),
+            "azure" => azure::Search::new(arguments, &mut ignored)
+                .map(Cloud::Azure)
+                .map_err(Error::Azure),
+            "gce" => gce::Search::new(arguments)
+                .map(Cloud::Gce)
+                .map_err(Error::Gce),
             _ => return None,
         };
         let placed = |why: &str| format!("provider={provider}: {why}");
@@ -67,7 +93,7 @@ impl Search {
         Some(
             cloud
                 .map(|cloud| Self { cloud, warnings })
-                .map_err(|why| placed(&why)),
+                .map_err(|error| Error::Configure(provider.to_owned(), Box::new(error))),
         )
     }
 
@@ -80,7 +106,7 @@ impl Search {
         net: Arc<dyn Net>,
         clock: &dyn Clock,
         env: &(dyn Fn(&str) -> Option<String> + Sync),
-    ) -> Result<Vec<IpAddr>, String> {
+    ) -> Result<Vec<IpAddr>, Error> {
         self.run(&Context {
             transport: Transport::new(net, env).limited(api::TIME_MAX, api::PAGE_BYTES_MAX),
             retries: Retries::DISCOVERY,
@@ -90,17 +116,16 @@ impl Search {
         .await
     }
 
-    async fn run(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, String> {
+    async fn run(&self, context: &Context<'_>) -> Result<Vec<IpAddr>, Error> {
         let search = async {
             match &self.cloud {
-                Cloud::Aws(search) => search.addresses(context).await,
-                Cloud::Azure(search) => search.addresses(context).await,
-                Cloud::Gce(search) => search.addresses(context).await,
+                Cloud::Aws(search) => search.addresses(context).await.map_err(Error::Aws),
+                Cloud::Azure(search) => search.addresses(context).await.map_err(Error::Azure),
+                Cloud::Gce(search) => search.addresses(context).await.map_err(Error::Gce),
             }
         };
         let found = tokio::time::timeout(SEARCH_TIME_MAX, search).await;
-        let mut found =
-            found.map_err(|_| format!("no result within {} s", SEARCH_TIME_MAX.as_secs()))??;
+        let mut found = found.map_err(|_| Error::TimedOut)??;
         // An instance can be on two pages if the list changes between them.
         found.sort_unstable();
         found.dedup();

@@ -96,8 +96,11 @@ impl Retries {
                 return match result {
                     Ok(answer) => Ok(Answer { attempts, ..answer }),
                     // What failed was not this request. The text has the number of attempts of the other one.
-                    Err(error) if error.stage == Stage::Credentials => Err(error.text),
-                    Err(error) => Err(error.text + &after(attempts)),
+                    Err(error) if error.stage == Stage::Credentials => Err(error),
+                    Err(error) => Err(NoAnswer {
+                        text: error.text + &after(attempts),
+                        ..error
+                    }),
                 };
             };
             sleep(pause).await;
@@ -247,7 +250,12 @@ mod tests {
                 let text = String::new();
                 Err(NoAnswer { stage, text })
             };
-            let error = Retries::DISCOVERY.run(send).await.err().expect("no answer");
+            let error = Retries::DISCOVERY
+                .run(send)
+                .await
+                .err()
+                .expect("no answer")
+                .text;
             assert!(error.contains("attempts"), "{error}");
             assert!(began.elapsed() < crate::SEARCH_TIME_MAX);
         }

@@ -54,9 +54,11 @@ pub(crate) fn transport() -> Transport {
 
 /// Checks an entry of `retry_join`.
 pub(crate) fn parse(entry: &str) -> Result<Search, String> {
-    let mut arguments = Arguments::parse(entry)?;
+    let mut arguments = Arguments::parse(entry).map_err(|error| error.to_string())?;
     let provider = arguments.take("provider").expect("a provider");
-    Search::new(&provider, arguments).expect("a cloud")
+    Search::new(&provider, arguments)
+        .expect("a cloud")
+        .map_err(|error| error.to_string())
 }
 
 /// Searches with one server for all endpoints. In `entry` and `variables`, `MOCK` stands for its address.
@@ -90,7 +92,8 @@ pub(crate) async fn search_at(
     };
     let found = parse(&entry.replace("MOCK", address))?
         .run(&context)
-        .await?;
+        .await
+        .map_err(|error| error.to_string())?;
     Ok(found.iter().map(ToString::to_string).collect())
 }
 

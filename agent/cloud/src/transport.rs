@@ -98,7 +98,8 @@ pub enum Stage {
 }
 
 /// Why a request has no answer.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
 pub struct NoAnswer {
     /// How far it came.
     pub stage: Stage,
@@ -108,8 +109,8 @@ pub struct NoAnswer {
 
 impl NoAnswer {
     /// The request was not sent, because there are no credentials for it.
-    pub fn without_credentials(text: String) -> Self {
-        let stage = Stage::Credentials;
+    pub fn without_credentials(cause: impl std::error::Error) -> Self {
+        let (stage, text) = (Stage::Credentials, cause.to_string());
         Self { stage, text }
     }
 }

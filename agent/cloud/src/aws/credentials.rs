@@ -43,6 +43,44 @@ pub enum Purpose {
     Discovery,
 }
 
+impl Purpose {
+    /// What needs the credentials, in the words of the user.
+    fn user(self) -> &'static str {
+        match self {
+            Purpose::Snapshots => "s3://",
+            Purpose::Discovery => "provider=aws",
+        }
+    }
+}
+
+/// Why there are no credentials.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// No source is set up.
+    #[error("AWS_ACCESS_KEY_ID is not set, and {} needs credentials: set it and AWS_SECRET_ACCESS_KEY, or on EKS give a role to the pod's ServiceAccount, or on EC2 set AWS_EC2_METADATA_DISABLED=false", .0.user())]
+    NoSource(Purpose),
+    /// Of the two variables with keys, this one is missing.
+    #[error("{0} is not set, and {user} needs credentials", user = .1.user())]
+    HalfKeys(&'static str, Purpose),
+    /// The role for a token from Kubernetes gives none.
+    #[error(transparent)]
+    WebIdentity(#[from] web_identity::Error),
+    /// The endpoint of the container gives none.
+    #[error(transparent)]
+    Container(#[from] container::Error),
+    /// The profile cannot be used.
+    #[error(transparent)]
+    Profile(#[from] profile::Error),
+    /// The instance metadata cannot be used.
+    #[error(transparent)]
+    Metadata(#[from] instance::Error),
+    /// The role of the instance gives none.
+    #[error(
+        "no credentials: give the instance a role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: {0}"
+    )]
+    InstanceRole(#[source] instance::Error),
+}
+
 /// Provides the credentials for each request.
 pub struct Provider {
     source: Source,
@@ -100,12 +138,12 @@ impl Source {
         region: &str,
         transport: &Transport,
         purpose: Purpose,
-    ) -> Result<Self, String> {
-        let (user, session) = match purpose {
-            Purpose::Snapshots => ("s3://", "consul-snapshot"),
-            Purpose::Discovery => ("provider=aws", "consul-agent"),
+    ) -> Result<Self, Error> {
+        let session = match purpose {
+            Purpose::Snapshots => "consul-snapshot",
+            Purpose::Discovery => "consul-agent",
         };
-        let missing = |name: &str| format!("{name} is not set, and {user} needs credentials");
+        let missing = |name| Error::HalfKeys(name, purpose);
         match (env("AWS_ACCESS_KEY_ID"), env("AWS_SECRET_ACCESS_KEY")) {
             (Some(key), Some(secret)) => {
                 return Ok(Self::Keys(credentials(
@@ -133,10 +171,8 @@ impl Source {
             None => purpose == Purpose::Discovery,
         };
         match is_allowed {
-            true => InstanceMetadata::new(env, transport).map(Self::Instance),
-            false => Err(missing("AWS_ACCESS_KEY_ID")
-                + ": set it and AWS_SECRET_ACCESS_KEY, or on EKS give a role to the pod's ServiceAccount, or on EC2 set \
-                   AWS_EC2_METADATA_DISABLED=false"),
+            true => Ok(Self::Instance(InstanceMetadata::new(env, transport)?)),
+            false => Err(Error::NoSource(purpose)),
         }
     }
 }
@@ -151,7 +187,7 @@ impl Provider {
         region: &str,
         transport: &Transport,
         purpose: Purpose,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         Ok(Self::of(
             Source::choose(env, region, transport, purpose)?,
             transport,
@@ -174,7 +210,7 @@ impl Provider {
     ///
     /// # Errors
     /// The source issues none.
-    pub async fn current(&self, retries: &Retries) -> Result<Credentials, String> {
+    pub async fn current(&self, retries: &Retries) -> Result<Credentials, Error> {
         let mut issued = self.issued.lock().await;
         if let Some(known) = issued.as_ref()
             && known.is_current(Timestamp::now())
@@ -185,9 +221,10 @@ impl Provider {
             Source::Keys(keys) | Source::Profile(_, keys) => return Ok(keys.clone()),
             Source::WebIdentity(role) => role.assume(&self.transport, retries).await?,
             Source::Container(endpoint) => endpoint.read(&self.transport.direct(), retries).await?,
-            Source::Instance(metadata) => metadata.credentials(retries).await.map_err(|why| {
-                format!("no credentials: give the instance a role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: {why}")
-            })?,
+            Source::Instance(metadata) => metadata
+                .credentials(retries)
+                .await
+                .map_err(Error::InstanceRole)?,
         };
         Ok(issued.insert(new).credentials.clone())
     }

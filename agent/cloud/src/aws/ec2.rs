@@ -6,7 +6,7 @@ use quick_xml::Reader;
 use quick_xml::escape::unescape;
 use quick_xml::events::Event;
 
-use super::{Client, Tag};
+use super::{Client, Error, Tag};
 use crate::api::{self, FORM, PAGES_MAX};
 
 /// Path of an instance in the response.
@@ -44,7 +44,7 @@ pub(super) async fn addresses(
     client: &Client<'_>,
     tag: &Tag,
     address_type: AddressType,
-) -> Result<Vec<IpAddr>, String> {
+) -> Result<Vec<IpAddr>, Error> {
     let filter = format!("tag:{}", tag.key);
     let fields = [
         ("Action", "DescribeInstances"),
@@ -72,7 +72,7 @@ pub(super) async fn addresses(
             return Ok(addresses);
         }
     }
-    Err(api::too_many_pages(&client.url))
+    Err(api::too_many_pages(&client.url).into())
 }
 
 #[derive(Default)]

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::{Client, Tag};
+use super::{Client, Error, Tag};
 use crate::api::{self, PAGES_MAX};
 
 /// Most tasks that DescribeTasks takes.
@@ -16,7 +16,7 @@ pub(super) async fn addresses(
     tag: &Tag,
     cluster: Option<&str>,
     family: Option<&str>,
-) -> Result<Vec<IpAddr>, String> {
+) -> Result<Vec<IpAddr>, Error> {
     let clusters = match cluster {
         Some(cluster) => vec![cluster.into()],
         None => list(client, "ListClusters", json!({}), "clusterArns").await?,
@@ -68,7 +68,7 @@ async fn list(
     action: &str,
     mut request: Value,
     field: &str,
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Value>, Error> {
     let mut all = Vec::new();
     for _ in 0..PAGES_MAX {
         let page = call(client, action, &request).await?;
@@ -78,10 +78,10 @@ async fn list(
             Some(next) => request["nextToken"] = next.into(),
         }
     }
-    Err(api::too_many_pages(&client.url))
+    Err(api::too_many_pages(&client.url).into())
 }
 
-async fn call(client: &Client<'_>, action: &str, request: &Value) -> Result<Value, String> {
+async fn call(client: &Client<'_>, action: &str, request: &Value) -> Result<Value, Error> {
     let headers = [
         ("content-type", "application/x-amz-json-1.1".to_owned()),
         (
@@ -89,8 +89,6 @@ async fn call(client: &Client<'_>, action: &str, request: &Value) -> Result<Valu
             format!("AmazonEC2ContainerServiceV20141113.{action}"),
         ),
     ];
-    api::json(
-        &client.url,
-        &client.call(action, &headers, &request.to_string()).await?,
-    )
+    let answer = client.call(action, &headers, &request.to_string()).await?;
+    Ok(api::json(&client.url, &answer)?)
 }

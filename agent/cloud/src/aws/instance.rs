@@ -16,6 +16,17 @@ pub(super) const ENDPOINT: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
 /// Variable that forbids its use.
 pub(super) const DISABLED: &str = "AWS_EC2_METADATA_DISABLED";
 
+/// Why the metadata cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{DISABLED} forbids reading the instance metadata")]
+    Disabled,
+    #[error("the instance has no role")]
+    NoRole,
+    #[error(transparent)]
+    Request(#[from] api::Error),
+}
+
 /// The metadata service.
 pub(super) struct InstanceMetadata {
     transport: Transport,
@@ -26,9 +37,9 @@ pub(super) struct InstanceMetadata {
 
 impl InstanceMetadata {
     /// Reads the variables of Amazon's SDKs. Sends nothing.
-    pub(super) fn new(env: Variables<'_>, transport: &Transport) -> Result<Self, String> {
+    pub(super) fn new(env: Variables<'_>, transport: &Transport) -> Result<Self, Error> {
         if is_true(env, DISABLED) {
-            return Err(format!("{DISABLED} forbids reading the instance metadata"));
+            return Err(Error::Disabled);
         }
         let mode = env("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE");
         let default = match mode.is_some_and(|mode| mode.eq_ignore_ascii_case("ipv6")) {
@@ -42,7 +53,7 @@ impl InstanceMetadata {
         })
     }
 
-    pub(super) async fn region(&self, retries: &Retries) -> Result<String, String> {
+    pub(super) async fn region(&self, retries: &Retries) -> Result<String, Error> {
         #[derive(Deserialize)]
         struct Identity {
             region: String,
@@ -55,25 +66,22 @@ impl InstanceMetadata {
                 token.as_deref(),
             )
             .await?;
-        api::json(&self.url, &answer).map(|Identity { region }| region)
+        Ok(api::json::<Identity>(&self.url, &answer)?.region)
     }
 
-    pub(super) async fn credentials(&self, retries: &Retries) -> Result<Temporary, String> {
+    pub(super) async fn credentials(&self, retries: &Retries) -> Result<Temporary, Error> {
         let token = self.session_token(retries).await?;
         let path = |role| ["latest", "meta-data", "iam", "security-credentials", role];
         let roles = self.get(retries, &path(""), token.as_deref()).await?;
         let roles = String::from_utf8_lossy(&roles.body).into_owned();
-        let role = roles
-            .split_whitespace()
-            .next()
-            .ok_or("the instance has no role")?;
+        let role = roles.split_whitespace().next().ok_or(Error::NoRole)?;
         let answer = self.get(retries, &path(role), token.as_deref()).await?;
-        api::json::<Issued>(&self.url, &answer).map(Temporary::from)
+        Ok(api::json::<Issued>(&self.url, &answer)?.into())
     }
 
     /// The token of IMDSv2. As in Amazon's SDKs, there is none if the service knows none, or if its response does not
     /// arrive, which the hop limit causes in containers.
-    async fn session_token(&self, retries: &Retries) -> Result<Option<String>, String> {
+    async fn session_token(&self, retries: &Retries) -> Result<Option<String>, api::Error> {
         let url = api::below(&self.url, &["latest", "api", "token"], &[]);
         let headers = [("x-aws-ec2-metadata-token-ttl-seconds", "300".to_owned())];
         let attempt = || {
@@ -89,7 +97,7 @@ impl InstanceMetadata {
         let answer = match attempt().await {
             Err(error) if error.stage == Stage::Connected && self.allows_v1 => return Ok(None),
             first if retries.is_temporary(&first) => retries.run(attempt).await?,
-            first => first.map_err(|error| error.text)?,
+            first => first?,
         };
         if self.allows_v1 && matches!(answer.status.as_u16(), 403..=405) {
             return Ok(None);
@@ -105,7 +113,7 @@ impl InstanceMetadata {
         retries: &Retries,
         path: &[&str],
         token: Option<&str>,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, api::Error> {
         let url = api::below(&self.url, path, &[]);
         let headers =
             Vec::from_iter(token.map(|token| ("x-aws-ec2-metadata-token", token.to_owned())));

@@ -11,6 +11,29 @@ const METADATA: &str = "AZURE_POD_IDENTITY_AUTHORITY_HOST";
 /// Variable with the file of a token from Kubernetes.
 const TOKEN_FILE: &str = "AZURE_FEDERATED_TOKEN_FILE";
 
+/// Why there is no access token.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "AZURE_CLIENT_CERTIFICATE_PATH is not supported: use a client secret or a managed identity"
+    )]
+    Certificate,
+    #[error("cannot read the token in {file} ({TOKEN_FILE}): {source}")]
+    ReadToken { file: String, source: api::Error },
+    #[error(
+        "no credentials: give the machine a managed identity, or set tenant_id, client_id and secret_access_key: {0}"
+    )]
+    ManagedIdentity(#[source] api::Error),
+    #[error(
+        "a client secret or a workload identity needs tenant_id and client_id: set them, or AZURE_TENANT_ID and AZURE_CLIENT_ID"
+    )]
+    NoClient,
+    #[error(transparent)]
+    ParseAuthority(#[from] api::Error),
+    #[error("no access token for the client {client}: {source}")]
+    GetToken { client: String, source: api::Error },
+}
+
 /// The arguments that say who asks.
 #[derive(Clone)]
 pub(super) struct Identity {
@@ -25,7 +48,7 @@ impl Identity {
         &self,
         context: &Context<'_>,
         resource: &str,
-    ) -> Result<String, String> {
+    ) -> Result<String, Error> {
         let env = context.env;
         let or_env = |given: &Option<String>, name: &str| {
             given
@@ -38,27 +61,24 @@ impl Identity {
         let (name, secret) = match (or_env(&self.secret, "CLIENT_SECRET"), env(TOKEN_FILE)) {
             (Some(secret), _) => ("client_secret", secret),
             _ if env("AZURE_CLIENT_CERTIFICATE_PATH").is_some() => {
-                return Err("AZURE_CLIENT_CERTIFICATE_PATH is not supported: use a client secret or a managed identity".to_owned());
+                return Err(Error::Certificate);
             }
             (None, Some(file)) => {
                 fields.push((
                     "client_assertion_type",
                     "urn:ietf:params:oauth:client-assertion-type:jwt-bearer",
                 ));
-                let token = api::read_token(&file).map_err(|why| {
-                    format!("cannot read the token in {file} ({TOKEN_FILE}): {why}")
-                })?;
+                let token =
+                    api::read_token(&file).map_err(|source| Error::ReadToken { file, source })?;
                 ("client_assertion", token)
             }
             (None, None) => {
                 let token = managed_identity(context, resource, client.as_deref()).await;
-                return token.map_err(|why| format!(
-                    "no credentials: give the machine a managed identity, or set tenant_id, client_id and secret_access_key: {why}"
-                ));
+                return token.map_err(Error::ManagedIdentity);
             }
         };
         let (Some(tenant), Some(client)) = (or_env(&self.tenant, "TENANT_ID"), client) else {
-            return Err("a client secret or a workload identity needs tenant_id and client_id: set them, or AZURE_TENANT_ID and AZURE_CLIENT_ID".to_owned());
+            return Err(Error::NoClient);
         };
         let authority =
             env(AUTHORITY).unwrap_or_else(|| "https://login.microsoftonline.com".to_owned());
@@ -67,7 +87,7 @@ impl Identity {
         let scope = format!("{resource}/.default");
         fields.extend([("client_id", client.as_str()), ("scope", &scope)]);
         let token = context.access_token(&url, &fields, (name, &secret)).await;
-        token.map_err(|why| format!("no access token for the client {client}: {why}"))
+        token.map_err(|source| Error::GetToken { client, source })
     }
 }
 
@@ -76,7 +96,7 @@ async fn managed_identity(
     context: &Context<'_>,
     resource: &str,
     client: Option<&str>,
-) -> Result<String, String> {
+) -> Result<String, api::Error> {
     let base = (context.env)(METADATA).unwrap_or_else(|| "http://169.254.169.254".to_owned());
     let resource = format!("{resource}/");
     let mut query = vec![("api-version", "2018-02-01"), ("resource", &resource)];

@@ -23,6 +23,27 @@ const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
 /// Variable with the host of the metadata server, as in Google's libraries.
 const METADATA_HOST: &str = "GCE_METADATA_HOST";
 
+/// Why there is no access token, or no project.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the project is unknown, set project_name: {0}")]
+    FindProject(#[source] Box<Error>),
+    #[error("no credentials: give the instance a service account, or set credentials_file: {0}")]
+    ServiceAccount(#[source] Box<Error>),
+    #[error("{METADATA_HOST} must be HOST or HOST:PORT")]
+    ParseMetadataHost,
+    #[error("no access token for the credentials in {file}: {source}")]
+    UseFile { file: String, source: Box<Error> },
+    #[error(transparent)]
+    ReadFile(Box<text_file::Error>),
+    #[error("it must be a JSON key of the type service_account or authorized_user")]
+    ParseFile,
+    #[error("its private_key is no RSA key of at least 2048 bits in PEM format")]
+    Sign,
+    #[error(transparent)]
+    Request(#[from] api::Error),
+}
+
 /// A file with credentials.
 #[derive(Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
@@ -43,10 +64,9 @@ enum File {
 }
 
 /// The project of this instance.
-pub(super) async fn own_project(context: &Context<'_>) -> Result<String, String> {
+pub(super) async fn own_project(context: &Context<'_>) -> Result<String, Error> {
     let answer = metadata(context, &["project", "project-id"]).await;
-    let (_, answer) =
-        answer.map_err(|why| format!("the project is unknown, set project_name: {why}"))?;
+    let (_, answer) = answer.map_err(|error| Error::FindProject(Box::new(error)))?;
     Ok(String::from_utf8_lossy(&answer.body).trim().to_owned())
 }
 
@@ -54,7 +74,7 @@ pub(super) async fn own_project(context: &Context<'_>) -> Result<String, String>
 pub(super) async fn access_token(
     context: &Context<'_>,
     file: Option<&str>,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     let of_gcloud = || {
         let path = format!(
             "{}/.config/gcloud/application_default_credentials.json",
@@ -67,27 +87,25 @@ pub(super) async fn access_token(
         .or_else(|| (context.env)("GOOGLE_APPLICATION_CREDENTIALS"));
     if let Some(file) = file.or_else(of_gcloud) {
         let token = token_for_file(context, &file).await;
-        return token
-            .map_err(|why| format!("no access token for the credentials in {file}: {why}"));
+        return token.map_err(|error| Error::UseFile {
+            file,
+            source: Box::new(error),
+        });
     }
     let answer = metadata(
         context,
         &["instance", "service-accounts", "default", "token"],
     )
     .await;
-    let (url, answer) = answer.map_err(|why| {
-        format!(
-            "no credentials: give the instance a service account, or set credentials_file: {why}"
-        )
-    })?;
-    api::access_token(&url, &answer)
+    let (url, answer) = answer.map_err(|error| Error::ServiceAccount(Box::new(error)))?;
+    Ok(api::access_token(&url, &answer)?)
 }
 
-async fn metadata(context: &Context<'_>, path: &[&str]) -> Result<(Url, Answer), String> {
+async fn metadata(context: &Context<'_>, path: &[&str]) -> Result<(Url, Answer), Error> {
     let host = (context.env)(METADATA_HOST);
     let host = host.as_deref().unwrap_or("169.254.169.254");
     let base = Url::parse(&format!("http://{host}/computeMetadata/v1"));
-    let base = base.map_err(|_| format!("{METADATA_HOST} must be HOST or HOST:PORT"))?;
+    let base = base.map_err(|_| Error::ParseMetadataHost)?;
     let url = api::below(&base, path, &[]);
     let headers = [("metadata-flavor", "Google".to_owned())];
     let answer = context
@@ -97,15 +115,14 @@ async fn metadata(context: &Context<'_>, path: &[&str]) -> Result<(Url, Answer),
     Ok((url, answer))
 }
 
-async fn token_for_file(context: &Context<'_>, path: &str) -> Result<String, String> {
-    let text = text_file::read(path).map_err(|error| error.to_string())?;
+async fn token_for_file(context: &Context<'_>, path: &str) -> Result<String, Error> {
+    let text = text_file::read(path).map_err(|error| Error::ReadFile(Box::new(error)))?;
     // The parser's own message could quote a secret.
-    let file = serde_json::from_str(&text)
-        .map_err(|_| "it must be a JSON key of the type service_account or authorized_user")?;
+    let file = serde_json::from_str(&text).map_err(|_| Error::ParseFile)?;
     let (File::ServiceAccount { token_uri, .. } | File::AuthorizedUser { token_uri, .. }) = &file;
     let token_uri = token_uri.as_deref().unwrap_or(TOKEN_URL);
     let url = api::confidential("token_uri", api::http_url("token_uri", token_uri)?)?;
-    match &file {
+    let token = match &file {
         File::ServiceAccount {
             client_email,
             private_key,
@@ -122,8 +139,7 @@ async fn token_for_file(context: &Context<'_>, path: &str) -> Result<String, Str
             let signed = [header, claims]
                 .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
                 .join(".");
-            let signature = sign(private_key, &signed)
-                .ok_or("its private_key is no RSA key of at least 2048 bits in PEM format")?;
+            let signature = sign(private_key, &signed).ok_or(Error::Sign)?;
             let assertion = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature));
             let grant = ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer");
             context
@@ -145,7 +161,8 @@ async fn token_for_file(context: &Context<'_>, path: &str) -> Result<String, Str
                 .access_token(&url, &fields, ("refresh_token", refresh_token))
                 .await
         }
-    }
+    };
+    Ok(token?)
 }
 
 fn sign(pem: &str, text: &str) -> Option<Vec<u8>> {

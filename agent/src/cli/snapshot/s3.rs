@@ -46,7 +46,8 @@ impl S3 {
         let region = region.or_else(|| env("AWS_DEFAULT_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let transport = Transport::new(Arc::new(RealNet), &env);
-        let credentials = Provider::new(&env, &region, &transport, Purpose::Snapshots)?;
+        let credentials = Provider::new(&env, &region, &transport, Purpose::Snapshots)
+            .map_err(|error| error.to_string())?;
         let given = flags
             .aws_s3_endpoint
             .clone()
@@ -232,7 +233,10 @@ impl S3 {
                 .send(&self.endpoint, &method, &url, headers, body.clone())
                 .await
         };
-        self.retries.run(attempt).await
+        self.retries
+            .run(attempt)
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 

@@ -10,7 +10,7 @@ use url::{Host, Url};
 
 use super::{Issued, Temporary};
 use crate::Variables;
-use crate::api::{ask, http_url, read_token, refusal, server};
+use crate::api::{self, ask, http_url, read_token, refusal, server};
 use crate::retries::Retries;
 use crate::transport::{Answer, NoAnswer, Transport};
 
@@ -27,6 +27,33 @@ const ECS: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
 /// Link-local addresses of the endpoints on ECS and EKS.
 const LINK_LOCAL_V4: [Ipv4Addr; 2] = [ECS, Ipv4Addr::new(169, 254, 170, 23)];
 const LINK_LOCAL_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23);
+
+/// Why the endpoint gives no credentials.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "{variable} names {server}: without https, only this machine and the addresses of ECS and EKS are allowed"
+    )]
+    NotAllowed {
+        variable: &'static str,
+        server: String,
+    },
+    #[error("no credentials from {variable}: {source}")]
+    Read {
+        variable: &'static str,
+        source: Box<Error>,
+    },
+    #[error("cannot read the token in {place}: {source}")]
+    ReadToken { place: String, source: api::Error },
+    #[error("{place} has characters that no HTTP header can have: is it the token?")]
+    InvalidToken { place: String },
+    #[error(transparent)]
+    Request(#[from] api::Error),
+    #[error(
+        "the answer of {server} is no JSON with AccessKeyId, SecretAccessKey, Token and Expiration"
+    )]
+    Decode { server: String },
+}
 
 /// An endpoint that issues credentials.
 pub(super) struct ContainerEndpoint {
@@ -53,7 +80,7 @@ struct Refused {
 
 impl ContainerEndpoint {
     /// Reads the settings. `None` if no endpoint is set.
-    pub(super) fn new(env: Variables<'_>) -> Result<Option<Self>, String> {
+    pub(super) fn new(env: Variables<'_>) -> Result<Option<Self>, Error> {
         // As in Amazon's SDKs, the path on ECS takes precedence.
         let on_ecs = env(RELATIVE_URI);
         let on_ecs = on_ecs.map(|path| (RELATIVE_URI, format!("http://{ECS}{path}")));
@@ -62,10 +89,10 @@ impl ContainerEndpoint {
         };
         let url = http_url(variable, &text)?;
         if !is_allowed(&url) {
-            return Err(format!(
-                "{variable} names {}: without https, only this machine and the addresses of ECS and EKS are allowed",
-                server(&url)
-            ));
+            return Err(Error::NotAllowed {
+                variable,
+                server: server(&url),
+            });
         }
         let token = match (env(TOKEN_FILE), env(TOKEN)) {
             (Some(file), _) => Token::File(file),
@@ -84,10 +111,15 @@ impl ContainerEndpoint {
         &self,
         transport: &Transport,
         retries: &Retries,
-    ) -> Result<Temporary, String> {
-        let failed = |why: String| format!("no credentials from {}: {why}", self.variable);
-        let answer = retries.run(|| self.send(transport)).await.map_err(failed)?;
-        self.issued(&answer).map_err(failed)
+    ) -> Result<Temporary, Error> {
+        let answer = retries.run(|| self.send(transport)).await;
+        let issued = answer
+            .map_err(|error| Error::Request(error.into()))
+            .and_then(|answer| self.issued(&answer));
+        issued.map_err(|error| Error::Read {
+            variable: self.variable,
+            source: Box::new(error),
+        })
     }
 
     async fn send(&self, transport: &Transport) -> Result<Answer, NoAnswer> {
@@ -108,26 +140,26 @@ impl ContainerEndpoint {
         .await
     }
 
-    fn current_token(&self) -> Result<Option<String>, String> {
+    fn current_token(&self) -> Result<Option<String>, Error> {
         let (token, place) = match &self.token {
             Token::None => return Ok(None),
             Token::Text(text) => (text.clone(), TOKEN.to_owned()),
             Token::File(file) => {
                 let place = format!("{file} ({TOKEN_FILE})");
-                let token = read_token(file)
-                    .map_err(|why| format!("cannot read the token in {place}: {why}"))?;
+                let token = read_token(file).map_err(|source| Error::ReadToken {
+                    place: place.clone(),
+                    source,
+                })?;
                 (token, place)
             }
         };
         match HeaderValue::from_str(&token) {
             Ok(_) => Ok(Some(token)),
-            Err(_) => Err(format!(
-                "{place} has characters that no HTTP header can have: is it the token?"
-            )),
+            Err(_) => Err(Error::InvalidToken { place }),
         }
     }
 
-    fn issued(&self, answer: &Answer) -> Result<Temporary, String> {
+    fn issued(&self, answer: &Answer) -> Result<Temporary, Error> {
         if !answer.status.is_success() {
             let body = String::from_utf8_lossy(&answer.body);
             let (code, message) = match serde_json::from_str(&body) {
@@ -135,14 +167,11 @@ impl ContainerEndpoint {
                 Err(_) => (None, Some(body.into_owned())),
             };
             let (code, message) = (code.as_deref(), message.as_deref());
-            return Err(refusal(&self.url, answer, code, message));
+            return Err(refusal(&self.url, answer, code, message).into());
         }
         // The parser's own message could quote a secret.
-        let issued: Issued = serde_json::from_slice(&answer.body).map_err(|_| {
-            format!(
-                "the answer of {} is no JSON with AccessKeyId, SecretAccessKey, Token and Expiration",
-                server(&self.url)
-            )
+        let issued: Issued = serde_json::from_slice(&answer.body).map_err(|_| Error::Decode {
+            server: server(&self.url),
         })?;
         Ok(issued.into())
     }

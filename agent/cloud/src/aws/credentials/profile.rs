@@ -17,8 +17,26 @@ const UNSUPPORTED: [&str; 4] = [
     "sso_start_url",
 ];
 
+/// Why a profile cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot read {variable}: {source}")]
+    Read {
+        variable: &'static str,
+        source: Box<text_file::Error>,
+    },
+    #[error("there is no profile {0:?}: correct AWS_PROFILE")]
+    NotFound(String),
+    #[error(
+        "the AWS profile {name:?} has {setting}, which is not supported: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or select another profile with AWS_PROFILE"
+    )]
+    Unsupported { name: String, setting: &'static str },
+    #[error("the AWS profile {0:?} needs both aws_access_key_id and aws_secret_access_key")]
+    HalfKeys(String),
+}
+
 /// The name and the keys of the selected profile. `None` if it has none.
-pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, String> {
+pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, Error> {
     let chosen = env("AWS_PROFILE");
     let name = chosen.as_deref().unwrap_or("default");
     let in_config = match name {
@@ -47,7 +65,12 @@ pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, 
             {
                 continue;
             }
-            Err(error) => return Err(format!("cannot read {variable}: {error}")),
+            Err(error) => {
+                return Err(Error::Read {
+                    variable,
+                    source: Box::new(error),
+                });
+            }
         };
         for settings in sections.iter().filter_map(|wanted| section(&text, wanted)) {
             profile.get_or_insert_default().extend(settings);
@@ -55,15 +78,16 @@ pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, 
     }
     let Some(mut profile) = profile else {
         return match chosen {
-            Some(name) => Err(format!("there is no profile {name:?}: correct AWS_PROFILE")),
+            Some(name) => Err(Error::NotFound(name)),
             None => Ok(None),
         };
     };
     // Going on would use another identity than the user has chosen.
     if let Some(setting) = UNSUPPORTED.iter().find(|name| profile.contains_key(**name)) {
-        return Err(format!(
-            "the AWS profile {name:?} has {setting}, which is not supported: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or select another profile with AWS_PROFILE"
-        ));
+        return Err(Error::Unsupported {
+            name: name.to_owned(),
+            setting,
+        });
     }
     match (
         profile.remove("aws_access_key_id"),
@@ -74,9 +98,7 @@ pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, 
             credentials(key, secret, profile.remove("aws_session_token")),
         ))),
         (None, None) => Ok(None),
-        _ => Err(format!(
-            "the AWS profile {name:?} needs both aws_access_key_id and aws_secret_access_key"
-        )),
+        _ => Err(Error::HalfKeys(name.to_owned())),
     }
 }
 

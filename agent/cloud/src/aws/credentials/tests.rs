@@ -33,6 +33,7 @@ fn provider(set: &[(&str, &str)]) -> Result<Provider, String> {
         &crate::testing::transport(),
         Purpose::Snapshots,
     )
+    .map_err(|error| error.to_string())
 }
 
 /// A server with these answers, a file with the token `first-token`, and a source that uses both.
@@ -77,7 +78,10 @@ impl Scene {
     }
 
     async fn current(&self) -> Result<Credentials, String> {
-        self.provider.current(&RETRIES).await
+        self.provider
+            .current(&RETRIES)
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 

@@ -8,7 +8,7 @@ use url::form_urlencoded::Serializer;
 
 use super::{Temporary, credentials};
 use crate::Variables;
-use crate::api::{ask, http_url, read_token, refusal, server};
+use crate::api::{self, ask, http_url, read_token, refusal, server};
 use crate::aws::amazon;
 use crate::retries::Retries;
 use crate::transport::{Answer, NoAnswer, Transport};
@@ -32,6 +32,37 @@ const GLOBAL_REGIONS: [&str; 15] = [
     "us-west-2",
 ];
 
+/// Why the role gives no credentials.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("AWS_ROLE_ARN is not set, and AWS_WEB_IDENTITY_TOKEN_FILE needs a role to assume")]
+    NoRole,
+    #[error("{url:?} cannot be used, check the region: {source}")]
+    ParseUrl {
+        url: String,
+        source: url::ParseError,
+    },
+    #[error(
+        "cannot assume the role {arn} (AWS_ROLE_ARN) with the token in {token_file} (AWS_WEB_IDENTITY_TOKEN_FILE): {source}"
+    )]
+    Assume {
+        arn: String,
+        token_file: String,
+        source: Box<Error>,
+    },
+    #[error(transparent)]
+    Request(#[from] api::Error),
+    #[error("{0}; check the role's trust policy")]
+    Denied(#[source] api::Error),
+    #[error("the answer of {server} has no {element}")]
+    Decode {
+        server: String,
+        element: &'static str,
+    },
+    #[error("the answer has {0:?} as Expiration, which is no time")]
+    ParseExpiration(String),
+}
+
 /// A role, and the file with the token that allows to assume it.
 pub(super) struct WebIdentity {
     pub(super) arn: String,
@@ -46,13 +77,11 @@ impl WebIdentity {
         env: Variables<'_>,
         service_region: &str,
         session: &str,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, Error> {
         let Some(token_file) = env("AWS_WEB_IDENTITY_TOKEN_FILE") else {
             return Ok(None);
         };
-        let arn = env("AWS_ROLE_ARN").ok_or(
-            "AWS_ROLE_ARN is not set, and AWS_WEB_IDENTITY_TOKEN_FILE needs a role to assume",
-        )?;
+        let arn = env("AWS_ROLE_ARN").ok_or(Error::NoRole)?;
         Ok(Some(Self {
             arn,
             token_file,
@@ -66,15 +95,16 @@ impl WebIdentity {
         &self,
         transport: &Transport,
         retries: &Retries,
-    ) -> Result<Temporary, String> {
-        let failed = |why: String| {
-            format!(
-                "cannot assume the role {} (AWS_ROLE_ARN) with the token in {} (AWS_WEB_IDENTITY_TOKEN_FILE): {why}",
-                self.arn, self.token_file
-            )
-        };
-        let answer = retries.run(|| self.send(transport)).await.map_err(failed)?;
-        self.issued(&answer).map_err(failed)
+    ) -> Result<Temporary, Error> {
+        let answer = retries.run(|| self.send(transport)).await;
+        let issued = answer
+            .map_err(|error| Error::Request(error.into()))
+            .and_then(|answer| self.issued(&answer));
+        issued.map_err(|error| Error::Assume {
+            arn: self.arn.clone(),
+            token_file: self.token_file.clone(),
+            source: Box::new(error),
+        })
     }
 
     async fn send(&self, transport: &Transport) -> Result<Answer, NoAnswer> {
@@ -99,23 +129,26 @@ impl WebIdentity {
         .await
     }
 
-    fn issued(&self, answer: &Answer) -> Result<Temporary, String> {
+    fn issued(&self, answer: &Answer) -> Result<Temporary, Error> {
         if !answer.status.is_success() {
             let (code, message) = (answer.text("Code"), answer.text("Message"));
-            let text = refusal(&self.url, answer, code.as_deref(), message.as_deref());
+            let error = refusal(&self.url, answer, code.as_deref(), message.as_deref());
             return Err(match code.as_deref() {
-                Some("AccessDenied") => text + "; check the role's trust policy",
-                _ => text,
+                Some("AccessDenied") => Error::Denied(error),
+                _ => Error::Request(error),
             });
         }
-        let part = |name: &str| {
-            let found = answer.text(name);
-            found.ok_or_else(|| format!("the answer of {} has no {name}", server(&self.url)))
+        let part = |element: &'static str| {
+            let found = answer.text(element);
+            found.ok_or_else(|| Error::Decode {
+                server: server(&self.url),
+                element,
+            })
         };
         let expires = part("Expiration")?;
         let expires: Timestamp = expires
             .parse()
-            .map_err(|_| format!("the answer has {expires:?} as Expiration, which is no time"))?;
+            .map_err(|_| Error::ParseExpiration(expires))?;
         let (key, secret) = (part("AccessKeyId")?, part("SecretAccessKey")?);
         Ok(Temporary {
             credentials: credentials(key, secret, Some(part("SessionToken")?)),
@@ -125,10 +158,10 @@ impl WebIdentity {
 }
 
 /// URL of the token service.
-fn url(env: Variables<'_>, service_region: &str) -> Result<Url, String> {
+fn url(env: Variables<'_>, service_region: &str) -> Result<Url, Error> {
     for name in ["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"] {
         if let Some(text) = env(name) {
-            return http_url(name, &text);
+            return Ok(http_url(name, &text)?);
         }
     }
     let region = env("AWS_REGION").or_else(|| env("AWS_DEFAULT_REGION"));
@@ -138,7 +171,7 @@ fn url(env: Variables<'_>, service_region: &str) -> Result<Url, String> {
         true => "https://sts.amazonaws.com".to_owned(),
         false => amazon("sts", region),
     };
-    Url::parse(&url).map_err(|error| format!("{url:?} cannot be used, check the region: {error}"))
+    Url::parse(&url).map_err(|source| Error::ParseUrl { url, source })
 }
 
 #[cfg(test)]
