@@ -1,6 +1,7 @@
 //! Measures this project beside its peers and beside what kernel and disk take by themselves, in one run, and prints one table.
 //!
-//! `make bench` writes it into `docs/reference/benchmarks.md`, too, without the goals. `BENCH=PART` chooses a part, and `CONSUL=PATH`
+//! `make bench` writes it into `docs/reference/benchmarks.md` and `docs/internals/benchmarks.md`, too, without the goals.
+//! `BENCH=PART` chooses a part, and `CONSUL=PATH`
 //! measures that binary of Consul beside ours. `CONSUL_NOTE` is printed after its version, for a build that is no release.
 //! Each part names its own settings. Progress is on stderr.
 

@@ -1,17 +1,30 @@
-//! The sections of `docs/reference/benchmarks.md` that this program writes: a sentence about programs and machine, and the table.
+//! The sections of the two pages on benchmarks that this program writes: a sentence about programs and machine, and the table.
 
 use std::fs;
 use std::time::Duration;
 
 use crate::cores;
 
-/// The page, from the root of the workspace.
-pub(crate) const PAGE: &str = concat!(
+/// The page for users.
+const USERS_PAGE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../docs/reference/benchmarks.md"
 );
 
-/// The chart that the page shows.
+/// The page with the method and the long tables.
+const DETAILS_PAGE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../docs/internals/benchmarks.md"
+);
+
+/// The sections of the page for users: the summary, and the comparisons with Consul.
+const USERS_SECTIONS: [&str; 3] = [
+    crate::SUMMARY,
+    "BENCH=large make bench",
+    "BENCH=mesh make bench",
+];
+
+/// The chart that the page for users shows.
 pub(crate) const CHART: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/images/benchmarks.svg");
 
@@ -80,15 +93,25 @@ fn sentence(run: &Run) -> String {
     )
 }
 
-/// Writes a section of the page.
+/// The path of the page that has a section.
+pub(crate) fn path_of(section: &str) -> &'static str {
+    if USERS_SECTIONS.contains(&section) {
+        USERS_PAGE
+    } else {
+        DETAILS_PAGE
+    }
+}
+
+/// Writes a section into its page.
 pub(crate) fn write(section: &str, text: &str) {
-    let written = fs::read_to_string(PAGE)
+    let path = path_of(section);
+    let written = fs::read_to_string(path)
         .map_err(|error| error.to_string())
         .and_then(|page| replace(&page, section, text))
-        .and_then(|page| fs::write(PAGE, page).map_err(|error| error.to_string()));
+        .and_then(|page| fs::write(path, page).map_err(|error| error.to_string()));
     match written {
-        Ok(()) => eprintln!("written to {PAGE}"),
-        Err(why) => panic!("{PAGE} was not changed: {why}"),
+        Ok(()) => eprintln!("written to {path}"),
+        Err(why) => panic!("{path} was not changed: {why}"),
     }
 }
 
@@ -152,9 +175,9 @@ mod tests {
     }
 
     #[test]
-    fn the_page_has_the_sections_that_are_written() {
-        let page = fs::read_to_string(PAGE).expect("the page");
+    fn the_pages_have_the_sections_that_are_written() {
         for section in crate::SECTIONS.into_iter().chain([crate::SUMMARY]) {
+            let page = fs::read_to_string(path_of(section)).expect("the page");
             replace(&page, section, "new").expect(section);
         }
     }

@@ -65,7 +65,7 @@ const HEADLINES: [Headline; 10] = [
     },
 ];
 
-/// Replaces a figure in the results, so that it stands once on the page.
+/// Replaces a figure in the results, so that it stands only in the summary.
 const MOVED: &str = "see summary";
 
 /// Whose figures the summary has, with the colour of their bars.
@@ -175,12 +175,12 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::page::{CHART, PAGE};
+    use crate::page::{CHART, path_of};
     use crate::table::{Goal, Part, lines, row, without_goals};
 
     /// The cells of the table in a section of the page.
     fn on_page(section: &str) -> Lines {
-        let page = fs::read_to_string(PAGE).expect("the page");
+        let page = fs::read_to_string(path_of(section)).expect("the page");
         let (_, rest) = page
             .split_once(&format!("<!-- {section}: begin"))
             .expect(section);
