@@ -240,8 +240,8 @@ fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
         node_of(victim),
     );
     let follow = |heading: &str| {
-        let commands = block("docs/operate/recovery.md", heading)
-            .replace("three-servers-server-2", server);
+        let commands =
+            block("docs/operate/recovery.md", heading).replace("three-servers-server-2", server);
         run(&env, &commands.replace("three-servers", "c"))
     };
 

@@ -73,7 +73,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "snapshot",
         Differs,
-        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; no `agent`, which is an Enterprise feature",
+        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; no `decode`; no `agent`, which is an Enterprise feature",
     ),
     (
         "status",

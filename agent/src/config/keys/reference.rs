@@ -43,7 +43,7 @@ pub(crate) fn page() -> String {
     for (key, effect) in KEYS {
         let mut text = describe(key, *effect);
         if PUSH_ONLY.contains(key) {
-            text.push_str(", only for [pushed metrics](../operate/statsd.md#names-and-filters): it does not apply to `/v1/agent/metrics`");
+            text.push_str(", only for [pushed metrics](../operate/monitoring.md#names-and-filters): it does not apply to `/v1/agent/metrics`");
         }
         // Writing to a string cannot fail.
         let _ = writeln!(page, "| `{key}` | {text} |");

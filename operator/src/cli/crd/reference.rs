@@ -10,7 +10,7 @@ const HEAD: &str = "\
 <!-- Printed by `operator crd --reference`; do not edit. `make fix` writes it. -->
 # Field reference of the custom resources
 
-Every field of the resources in API group `consulcluster.dev`. [kubernetes.md](../kubernetes/cluster.md) explains `ConsulCluster` with
+Every field of the resources in API group `consulcluster.dev`. [cluster.md](../kubernetes/cluster.md) explains `ConsulCluster` with
 examples, [backup.md](../operate/backup.md) the resources for snapshots, and [consul-resources.md](../kubernetes/consul-resources.md) those for Consul's
 own objects.
 
