@@ -3,6 +3,7 @@
 //! The blocks of a page run in order, in an empty folder and a network namespace of their own. This needs `ip`, and root or
 //! user namespaces. docs/contributing.md describes how blocks are marked.
 
+mod named_pages;
 mod page;
 mod references;
 mod static_checks;

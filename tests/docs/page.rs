@@ -100,9 +100,8 @@ impl Page {
         self.blocks.iter().any(run)
     }
 
-    /// Links to files or headings that do not exist.
-    pub(crate) fn broken_links(&self, root: &Path) -> Vec<String> {
-        let folder = Path::new(&self.name).parent().expect("a file");
+    /// The targets of its links within the repository, as they are written.
+    pub(crate) fn links(&self) -> Vec<String> {
         // Brackets in inline code are not links.
         let text = self
             .prose
@@ -112,7 +111,13 @@ impl Page {
         let links = text.split("](").skip(1);
         let links = links.filter_map(|rest| rest.split(')').next());
         let inside = links.filter(|link| !link.contains("://") && !link.starts_with("mailto:"));
-        let broken = inside.filter(|link| {
+        inside.map(str::to_owned).collect()
+    }
+
+    /// Links to files or headings that do not exist.
+    pub(crate) fn broken_links(&self, root: &Path) -> Vec<String> {
+        let folder = Path::new(&self.name).parent().expect("a file");
+        let broken = self.links().into_iter().filter(|link| {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let own = root.join(&self.name);
             let path = if file.is_empty() {
@@ -146,7 +151,7 @@ fn find(root: &Path, folder: &str, names: &mut Vec<String>) {
 }
 
 /// Whether a page has a heading with this anchor, as websites derive it from the text.
-fn has_heading(path: &Path, anchor: &str) -> bool {
+pub(crate) fn has_heading(path: &Path, anchor: &str) -> bool {
     let text = fs::read_to_string(path).expect("a page");
     let headings = text.lines().filter(|line| line.starts_with('#'));
     headings

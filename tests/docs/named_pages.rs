@@ -1,0 +1,97 @@
+//! Checks that every page can be found: in the index, and where messages, samples and comments name it.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use crate::ROOT;
+use crate::page::{Page, has_heading};
+
+const DIRECTORY: &str = "docs/";
+const INDEX: &str = "docs/README.md";
+
+/// The pages that a text names by their path in the repository, each with its anchor or an empty one.
+fn named_pages(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    let words = text.split(move |c: char| !is_in_name(c) && !"/.#:".contains(c));
+    let own = words.filter(|word| !word.contains("://") || word.contains("/consulcluster/"));
+    own.filter_map(move |word| {
+        let (before, _) = word.split_once(DIRECTORY)?;
+        if before.ends_with(is_in_name) {
+            return None;
+        }
+        let path = &word[before.len()..];
+        let (page, rest) = path.split_at(path.find(".md")? + ".md".len());
+        let anchor = rest.strip_prefix('#').unwrap_or_default();
+        Some((page, anchor.trim_end_matches(['.', ':'])))
+    })
+}
+
+/// The files that git tracks.
+fn tracked_files() -> Vec<String> {
+    let mut git = Command::new("git");
+    let output = git.args(["ls-files", "-z"]).current_dir(ROOT).output();
+    let output = output.expect("git runs");
+    assert!(output.status.success(), "{output:?}");
+    let names = String::from_utf8_lossy(&output.stdout);
+    names.split_terminator('\0').map(str::to_owned).collect()
+}
+
+#[test]
+fn pages_that_tracked_files_name_exist() {
+    let root = Path::new(ROOT);
+    let (mut found, mut broken) = (0, Vec::new());
+    for file in tracked_files() {
+        // Binary files name no pages.
+        let Ok(text) = fs::read_to_string(root.join(&file)) else {
+            continue;
+        };
+        let lines = (1..).zip(text.lines());
+        for (number, line) in lines.filter(|(_, line)| line.contains(DIRECTORY)) {
+            for (page, anchor) in named_pages(line) {
+                found += 1;
+                let path = root.join(page);
+                if !path.is_file() {
+                    broken.push(format!("{file}:{number}: there is no {page}"));
+                } else if !anchor.is_empty() && !has_heading(&path, anchor) {
+                    broken.push(format!("{file}:{number}: {page} has no heading #{anchor}"));
+                }
+            }
+        }
+    }
+    assert!(found > 50, "only {found} names of pages were found");
+    assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn pages_are_found_in_sentences_links_and_urls() {
+    // `@` keeps these examples from being checked as pages.
+    let text = "See @a/b.md. [c](../@c.md#one-two), `@d.md#three`: \
+        https://example.com/consulcluster/blob/main/@e.md https://example.com/@no.md tests/@no.rs api-@no.md"
+        .replace('@', DIRECTORY);
+    let found = named_pages(&text).map(|(page, anchor)| (&page[DIRECTORY.len()..], anchor));
+    assert_eq!(
+        found.collect::<Vec<_>>(),
+        [
+            ("a/b.md", ""),
+            ("c.md", "one-two"),
+            ("d.md", "three"),
+            ("e.md", "")
+        ]
+    );
+}
+
+#[test]
+fn index_links_to_every_page() {
+    let pages = Page::all(Path::new(ROOT));
+    let index = pages.iter().find(|page| page.name == INDEX).expect(INDEX);
+    let links = index.links();
+    let is_linked = |name: &str| {
+        let mut files = links.iter().filter_map(|link| link.split('#').next());
+        files.any(|file| file == name)
+    };
+    let others = pages.iter().filter(|page| page.name != INDEX);
+    let names = others.filter_map(|page| page.name.strip_prefix(DIRECTORY));
+    let missing: Vec<_> = names.filter(|name| !is_linked(name)).collect();
+    assert!(missing.is_empty(), "{INDEX} lacks {missing:?}");
+}
