@@ -139,9 +139,7 @@ impl Problem {
         Problem {
             kind: ProblemKind::ForeignObject,
             object: format!("PersistentVolumeClaim {claim}"),
-            message: format!(
-                "it belongs to another application, according to its labels, and the volume is not used"
-            ),
+            message: "it belongs to another application, according to its labels, and the volume is not used".to_owned(),
             remedy: format!(
                 "give the cluster another name, or, if the volume is meant for this cluster, label the claim {label}"
             ),

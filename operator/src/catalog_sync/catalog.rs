@@ -352,8 +352,10 @@ pub(super) struct OperationError {
 
 /// Fields that older releases of Consul lack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum OptionalField {
+pub enum OptionalField {
+    /// The ports of a service.
     Ports,
+    /// The session name of a check.
     SessionName,
 }
 
