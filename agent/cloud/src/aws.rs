@@ -38,6 +38,9 @@ pub enum Error {
     /// There are no credentials.
     #[error(transparent)]
     Credentials(#[from] credentials::Error),
+    /// The instance metadata cannot be read.
+    #[error(transparent)]
+    Metadata(#[from] instance::Error),
     /// A request has no usable response.
     #[error(transparent)]
     Request(#[from] api::Error),

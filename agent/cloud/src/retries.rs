@@ -77,7 +77,7 @@ impl Retries {
     ///
     /// # Errors
     /// The last attempt had no answer.
-    pub async fn run<F>(&self, send: impl Fn() -> F) -> Result<Answer, String>
+    pub async fn run<F>(&self, send: impl Fn() -> F) -> Result<Answer, NoAnswer>
     where
         F: Future<Output = Result<Answer, NoAnswer>>,
     {

@@ -225,10 +225,12 @@ mod tests {
             ),
         ];
         for (set, wanted) in cases {
-            assert_eq!(found(set).as_deref(), Ok(wanted), "{set:?}");
+            assert_eq!(found(set).expect(wanted), wanted, "{set:?}");
         }
         for wrong in ["minio:9000", "minio", "ftp://minio"] {
-            let said = found(&[("AWS_ENDPOINT_URL_STS", wrong)]).expect_err(wrong);
+            let said = found(&[("AWS_ENDPOINT_URL_STS", wrong)])
+                .expect_err(wrong)
+                .to_string();
             assert!(said.starts_with("AWS_ENDPOINT_URL_STS is no URL"), "{said}");
         }
     }
