@@ -3395,6 +3395,32 @@ spec:
             description: Observed state of a Consul cluster.
             nullable: true
             properties:
+              alarms:
+                description: Alarms of the servers, the most severe first. The condition `Consistent` has them as text.
+                items:
+                  description: An alarm of the servers.
+                  properties:
+                    message:
+                      description: What was found, and what to do. It may change while the alarm lasts.
+                      maxLength: 2048
+                      type: string
+                    node:
+                      description: Name of the node that it is about.
+                      maxLength: 253
+                      type: string
+                    reason:
+                      description: |-
+                        `DivergedHistory`, `StateMismatch`, `DuplicateIdentity` or `ForeignCluster`. Later releases
+                        may add others.
+                      maxLength: 64
+                      type: string
+                  required:
+                  - message
+                  - node
+                  - reason
+                  type: object
+                maxItems: 10
+                type: array
               bootstrapServer:
                 description: The only server that may bootstrap the cluster. Recorded before that server starts.
                 nullable: true
@@ -3730,6 +3756,42 @@ spec:
                 description: Number of voters that are caught up with the leader and could take part in a write.
                 format: int32
                 type: integer
+              remedies:
+                description: |-
+                  Changes of `spec.recovery` that end a stall or an alarm. They can lose data, so the operator
+                  waits until somebody makes them.
+                items:
+                  description: A change of `spec.recovery` that ends a stall or an alarm.
+                  properties:
+                    message:
+                      description: What is wrong, and when to make the change.
+                      maxLength: 32768
+                      type: string
+                    moveAside:
+                      description: Value for `spec.recovery.moveAside.server`. Any new value will do as its `token`.
+                      maxLength: 253
+                      nullable: true
+                      type: string
+                    note:
+                      description: Consequences of the change, and alternatives.
+                      maxLength: 32768
+                      type: string
+                    reason:
+                      description: Reason of the condition `Stalled` or of the alarm that it ends.
+                      maxLength: 64
+                      type: string
+                    token:
+                      description: Value for `spec.recovery.token`.
+                      maxLength: 64
+                      nullable: true
+                      type: string
+                  required:
+                  - message
+                  - note
+                  - reason
+                  type: object
+                maxItems: 16
+                type: array
               replacedClusterID:
                 description: The `clusterID` that a confirmed clone has replaced, if the status was restored with the volumes.
                 maxLength: 36
