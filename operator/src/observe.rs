@@ -340,6 +340,10 @@ pub struct Raft {
     /// `raft.commit_index`.
     #[serde(default)]
     pub commit_index: u64,
+    /// `raft.voters_outgoing` and `raft.voters_incoming`: the node IDs in both sets of a joint
+    /// configuration. Empty for any other configuration, and for older agents.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub joint_voters: Vec<Vec<String>>,
 }
 
 /// `raft.state`.

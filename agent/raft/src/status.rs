@@ -84,6 +84,8 @@ pub struct Status {
     pub membership_committed: bool,
     /// Whether the configuration is a joint one.
     pub joint: bool,
+    /// The outgoing and the incoming voters of a joint configuration. A commit needs a majority of each.
+    pub joint_voters: Option<[BTreeSet<RaftId>; 2]>,
     /// Index of the entry that set the configuration.
     pub membership_index: u64,
     /// On the leader: last index known to be on each other server.
@@ -137,6 +139,10 @@ impl Status {
             membership_committed: membership.log_id()
                 == metrics.committed_membership_config.log_id(),
             joint: configs.len() > 1,
+            joint_voters: match &configs[..] {
+                [outgoing, incoming] => Some([outgoing.clone(), incoming.clone()]),
+                _ => None,
+            },
             membership_index: index(*membership.log_id()),
             matched: metrics
                 .replication
@@ -186,6 +192,7 @@ impl Status {
             steady_voters: BTreeSet::new(),
             membership_committed: true,
             joint: false,
+            joint_voters: None,
             membership_index: 1,
             matched: BTreeMap::new(),
             matched_terms: BTreeMap::new(),

@@ -201,6 +201,29 @@ async fn concurrent_calls_of_finish_joint_do_not_disturb_a_removal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn info_names_both_sets_of_voters_while_a_removal_cannot_be_committed() {
+    let fixture = Fixture::new();
+    let a = fixture.start(1, r#", "bootstrap": true"#).await;
+    let b = fixture.start(2, "").await;
+    a.join(&fixture.address(2)).await.unwrap();
+    voters(&a, 2).await;
+    let raft = || a.info().remove("raft").unwrap();
+    assert!(!raft().contains_key("voters_outgoing"));
+    let (stays, goes) = (a.inner.node_id.to_string(), b.inner.node_id.to_string());
+    let id = status(&b).id;
+    b.shutdown().await;
+    tokio::select! {
+        removed = a.inner.server.as_ref().unwrap().consensus.remove(id) => panic!("{removed:?}"),
+        () = until("the removal began", async || status(&a).joint) => {}
+    }
+    let raft = raft();
+    assert_eq!(raft["voters_incoming"], stays);
+    let outgoing = [format!("{stays},{goes}"), format!("{goes},{stays}")];
+    assert!(outgoing.contains(&raft["voters_outgoing"]), "{raft:?}");
+    a.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_servers_that_expect_three_form_one_cluster() {
     let fixture = Fixture::new();
     let join = format!(

@@ -217,6 +217,11 @@ fn raft(stats: &Value) -> Result<Raft, Unreadable> {
         last_log_term: older("last_log_term")?,
         last_log_index: number("last_log_index")?,
         commit_index: number("commit_index")?,
+        joint_voters: ["voters_outgoing", "voters_incoming"]
+            .into_iter()
+            .filter_map(|key| stats[key].as_str())
+            .map(|ids| ids.split(',').map(str::to_owned).collect())
+            .collect(),
     })
 }
 
@@ -234,7 +239,7 @@ mod tests {
             "Stats": {"build": {"version": "1.19.0", "version_metadata": "agent 0.2.0"},
                 "raft": {"state": "Leader", "term": "2", "num_peers": "0", "last_log_index": "7", "commit_index": "7",
                     "raft_id": "18446744073709551615", "last_log_term": "1",
-                    "latest_configuration_index": "5"}},
+                    "latest_configuration_index": "5", "voters_outgoing": "0e3c,77", "voters_incoming": "0e3c"}},
         })
     }
 
@@ -258,7 +263,8 @@ mod tests {
                 configuration_index: 5,
                 last_log_term: 1,
                 last_log_index: 7,
-                commit_index: 7
+                commit_index: 7,
+                joint_voters: vec![vec!["0e3c".into(), "77".into()], vec!["0e3c".into()]],
             })
         );
         assert!(read.cluster.is_some() && read.sees_alive("A"));

@@ -29,6 +29,25 @@ pub struct Leader<'a> {
     pub raft: &'a Raft,
 }
 
+/// A set of voters of which a commit needs a majority.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Quorum {
+    /// Size of the set.
+    pub(super) voters: usize,
+    /// Those that have their data, running or not.
+    pub(super) alive: usize,
+}
+
+impl Quorum {
+    pub(super) fn needed(self) -> usize {
+        self.voters / 2 + 1
+    }
+
+    fn is_lost(self) -> bool {
+        self.voters > 0 && self.alive < self.needed()
+    }
+}
+
 /// Desired and observed state, and the conclusions.
 #[derive(Debug)]
 pub struct ClusterState<'a> {
@@ -60,8 +79,8 @@ impl<'a> ClusterState<'a> {
         state
     }
 
-    /// Number of voters that have their data, running or not.
-    pub fn voters_alive(&self) -> usize {
+    /// The set of voters that has lost its majority, if one has.
+    pub(super) fn lost_quorum(&self) -> Option<Quorum> {
         let alive = |peer: &&Peer| {
             let slot = self
                 .slots()
@@ -75,8 +94,27 @@ impl<'a> ClusterState<'a> {
                 (None, None) => false,
             }
         };
-        let voters = self.configuration().iter().filter(|peer| peer.voter);
-        voters.filter(alive).count()
+        let mut quorums = self.voter_sets().into_iter().map(|set| Quorum {
+            voters: set.len(),
+            alive: set.into_iter().filter(alive).count(),
+        });
+        quorums.find(|quorum| quorum.is_lost())
+    }
+
+    /// The voters, or both sets of a joint configuration. In that, only the peers of both sets are
+    /// listed as voters, although a commit may need the others.
+    fn voter_sets(&self) -> Vec<Vec<&'a Peer>> {
+        let peers = self.configuration();
+        let peer = |id: &String| peers.iter().find(|peer| peer.node_id == *id);
+        let raft = self
+            .most_current()
+            .and_then(|answers| answers.raft.as_ref());
+        let joint = raft.into_iter().flat_map(|raft| &raft.joint_voters);
+        // The peers are from a later request. If one is missing, the change has completed.
+        let joint: Option<Vec<Vec<_>>> = joint.map(|set| set.iter().map(peer).collect()).collect();
+        joint
+            .filter(|sets| !sets.is_empty())
+            .unwrap_or_else(|| vec![peers.iter().filter(|peer| peer.voter).collect()])
     }
 
     /// Whether the peer is a voter that does not belong to this resource and is alive for that
@@ -99,8 +137,7 @@ impl<'a> ClusterState<'a> {
             let is_gone = agent.lost().is_some() && !is_seen_alive(slot);
             agent.running().is_some() && agent.answers.is_none() && !is_gone
         };
-        let voters = self.voters();
-        voters > 0 && !self.slots().iter().any(unknown) && self.voters_alive() < voters / 2 + 1
+        !self.slots().iter().any(unknown) && self.lost_quorum().is_some()
     }
 
     /// Observed state of a server.
@@ -173,17 +210,19 @@ impl<'a> ClusterState<'a> {
 
     /// The Raft configuration of the leader, or else of the server with the longest log.
     pub fn configuration(&self) -> &'a [Peer] {
+        self.most_current().map_or(&[], |answers| &answers.peers)
+    }
+
+    fn most_current(&self) -> Option<&'a Answers> {
         if let Some(leader) = self.leader {
-            return &leader.answers.peers;
+            return Some(leader.answers);
         }
         let known = self.slots().iter().filter_map(|slot| {
             let answers = self.server(slot).answers.as_ref()?;
             let ours = self.cluster.is_none() || answers.cluster == self.cluster;
             (ours && !answers.peers.is_empty()).then_some(answers)
         });
-        known
-            .max_by_key(|answers| answers.raft.as_ref().map(|raft| raft.last_log_index))
-            .map_or(&[], |a| &a.peers)
+        known.max_by_key(|answers| answers.raft.as_ref().map(|raft| raft.last_log_index))
     }
 
     /// The server's entry in the Raft configuration, by node ID if known, otherwise by name. After

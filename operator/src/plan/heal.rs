@@ -209,8 +209,7 @@ fn quorum_lost(state: &ClusterState<'_>) -> Option<Step> {
     if state.slots().iter().any(unknown) {
         return None;
     }
-    let voters = state.voters();
-    if voters == 0 {
+    if state.voters() == 0 {
         return node_lost(state).or_else(|| data_beyond_spec(state));
     }
     // A machine may have lost only the platform, and its server may lead.
@@ -226,24 +225,15 @@ fn quorum_lost(state: &ClusterState<'_>) -> Option<Step> {
     if state.slots().iter().any(lives) {
         return None;
     }
-    let alive = state
-        .slots()
-        .iter()
-        .filter(|slot| state.votes(slot) && state.server(slot).has_state())
-        .filter(|slot| state.server(slot).lost().is_none())
-        .count();
-    let needed = voters / 2 + 1;
-    if alive >= needed {
-        return None;
-    }
+    let quorum = state.lost_quorum()?;
     let lost = state.slots().iter();
     let lost = lost.filter(|slot| state.server(slot).lost().is_some());
     Some(
         super::recovery::recover_quorum(state).unwrap_or_else(|offer| {
             Step::Stalled(Stall::QuorumLost {
-                voters,
-                alive,
-                needed,
+                voters: quorum.voters,
+                alive: quorum.alive,
+                needed: quorum.needed(),
                 offer,
                 lost: lost.map(|slot| slot.name.clone()).collect(),
             })

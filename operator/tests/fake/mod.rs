@@ -375,6 +375,7 @@ impl Fake {
             last_log_term: 1,
             configuration_index: truth.map_or(0, |c| c.term),
             commit_index: 0,
+            joint_voters: Vec::new(),
         };
         let mut members: Vec<_> = node
             .gossip

@@ -152,7 +152,7 @@ fn raft(server: &Server) -> Block {
             )
         })
         .collect();
-    block([
+    let mut fields = block([
         ("applied_index", status.applied_index.to_string()),
         ("commit_index", status.commit_index.to_string()),
         (
@@ -181,7 +181,18 @@ fn raft(server: &Server) -> Block {
         ("snapshot_version_min", "0".to_owned()),
         ("state", status.role.to_string()),
         ("term", status.term.to_string()),
-    ])
+    ]);
+    // Not in Consul. The operator reads them to see whether a change of the voters can complete.
+    let joint = status.joint_voters.iter().flatten();
+    for (name, voters) in ["voters_outgoing", "voters_incoming"]
+        .into_iter()
+        .zip(joint)
+    {
+        let peers = voters.iter().filter_map(|id| status.peers.get(id));
+        let ids: Vec<String> = peers.map(|peer| peer.node_id.to_string()).collect();
+        fields.insert(name.to_owned(), ids.join(","));
+    }
+    fields
 }
 
 fn runtime() -> Block {
