@@ -21,6 +21,7 @@ pub mod rpc;
 // What a server decides.
 mod bootstrap;
 pub mod ca;
+mod diagnosis;
 pub mod leader;
 pub mod prepared;
 

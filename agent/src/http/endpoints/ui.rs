@@ -22,7 +22,6 @@ use agent_state::{Answer, CheckStatus, NodeInfo, Query};
 
 pub(crate) mod cluster;
 mod instances;
-mod problems;
 pub(crate) mod services;
 mod summary;
 pub(crate) mod syntax;

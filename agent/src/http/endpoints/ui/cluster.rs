@@ -1,11 +1,10 @@
 //! `GET /v1/internal/ui/cluster`: the diagnosis that the overview of the web interface and `agent status` show.
 
-use std::time::Duration;
-
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::problems::{problems, survivor};
+use crate::diagnosis::observed::{last_contact, member, quorum, servers};
+use crate::diagnosis::{problems, survivor};
 use crate::http::blocking::check_scope;
 use crate::http::endpoints::autopilot;
 use crate::http::endpoints::connect::time;
@@ -14,12 +13,9 @@ use crate::http::request::Request;
 use crate::http::response::Response;
 use crate::http::{Api, Server};
 use crate::leader::autopilot::ServerHealth;
-use crate::node::{ClusterObservations, RaftServer};
-use crate::rpc::ServerStatus;
-use agent_gossip::{Member, Status};
+use crate::node::ClusterObservations;
 use agent_state::{HistoryEntry, HistoryEvent};
 use agent_types::diagnosis::{CatalogHealth, Problem, Survivor};
-use agent_types::duration;
 
 /// Servers, problems with their remedies, certificates and history of the cluster. Answers without a leader, too.
 pub(in crate::http) async fn cluster<A: Api>(
@@ -94,66 +90,6 @@ struct HistoryView<'a> {
     node: &'a str,
     text: &'a str,
     evidence: &'a str,
-}
-
-/// The servers of the Raft configuration, from the leader, or from what is known without one.
-fn servers(observed: &ClusterObservations) -> Vec<ServerHealth> {
-    match &observed.health {
-        Some(health) => health.servers.clone(),
-        None => {
-            let servers = observed.configuration.iter();
-            servers.map(|server| unled(server, observed)).collect()
-        }
-    }
-}
-
-/// What is known of a server without a leader.
-fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
-    let member = member(observed, server.id);
-    let build = member.and_then(|member| member.tags.get("build"));
-    let version = build.and_then(|build| build.split(':').next());
-    let status = status(observed, server.id);
-    ServerHealth {
-        id: server.id,
-        name: server.node.clone(),
-        address: server.address,
-        member_status: member.map_or_else(|| "none".to_owned(), |m| m.status.to_string()),
-        version: version.unwrap_or_default().to_owned(),
-        leader: false,
-        last_contact: None,
-        last_term: status.map_or(0, |status| status.last_term),
-        last_index: status.map_or(0, |status| status.last_index),
-        // A server that has lost its Raft data cannot vote.
-        healthy: member.is_some_and(|member| member.status == Status::Alive)
-            && status.is_none_or(|status| status.last_index > 0),
-        voter: server.voter,
-        stable_since_ms: 0,
-    }
-}
-
-/// The gossip member with a node id.
-pub(super) fn member(observed: &ClusterObservations, id: Uuid) -> Option<&Member> {
-    let found = observed.members.iter().find(|member| member.id == id);
-    found.map(|member| &**member)
-}
-
-/// What the server with a node id says about itself, if there is no leader.
-pub(super) fn status(observed: &ClusterObservations, id: Uuid) -> Option<&ServerStatus> {
-    observed.statuses.iter().find(|status| status.id == id)
-}
-
-/// Time since a server last answered the leader, in whole milliseconds: more digits say nothing.
-pub(super) fn last_contact(server: &ServerHealth) -> Option<String> {
-    let age = Duration::from_millis(server.last_contact?.as_millis() as u64);
-    Some(duration::print(age))
-}
-
-/// Number of voters that must work together.
-pub(super) fn quorum(voters: usize) -> usize {
-    match voters {
-        0 => 0,
-        voters => voters / 2 + 1,
-    }
 }
 
 impl<'a> Overview<'a> {

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use super::super::cluster::{member, quorum, status};
 use super::list;
+use super::observed::{member, quorum, status};
 use crate::leader::autopilot::ServerHealth;
 use crate::leader::peers::server_addr;
 use crate::node::{ClusterObservations, ObstacleKind};
@@ -66,7 +66,7 @@ fn silent(observed: &ClusterObservations) -> Vec<&str> {
 
 /// The remaining server with the highest last term, then index. By the rules of Raft it has every entry that any of the
 /// others knows to be committed. Of equals, every agent chooses the same, so that two people do not recover two.
-pub(in super::super) fn survivor(
+pub(crate) fn survivor(
     observed: &ClusterObservations,
     servers: &[ServerHealth],
 ) -> Option<Survivor> {

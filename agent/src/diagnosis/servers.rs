@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::super::cluster::{last_contact, member, quorum};
+use super::observed::{last_contact, member, quorum};
 use super::{force_leave, leave, list};
 use crate::leader::autopilot::{ClusterHealth, ServerHealth};
 use crate::node::ClusterObservations;

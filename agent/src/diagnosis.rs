@@ -6,6 +6,7 @@ mod alarms;
 mod datacenters;
 mod local;
 mod members;
+pub(crate) mod observed;
 mod outage;
 mod servers;
 
@@ -16,13 +17,13 @@ use agent_client::tls::pem::Validity;
 use agent_env::Shortage;
 use agent_types::diagnosis::Severity::{Critical, Warning};
 use agent_types::diagnosis::{CatalogHealth, Kind, Problem, Step, quote};
-pub(super) use outage::survivor;
+pub(crate) use outage::survivor;
 
 /// Most names in a list. More are counted.
 const NAMES_MAX: usize = 5;
 
 /// All problems, critical ones first. `servers` are those of the Raft configuration.
-pub(super) fn problems(
+pub(crate) fn problems(
     observed: &ClusterObservations,
     servers: &[ServerHealth],
     unix_ms: u64,
