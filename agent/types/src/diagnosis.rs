@@ -80,18 +80,31 @@ pub enum Kind {
 impl Kind {
     /// Whether the remedy starts, stops or configures agents. Where an operator does that, nobody else should.
     pub fn changes_agents(self) -> bool {
-        !matches!(
-            self,
+        match self {
+            Self::NoServers
+            | Self::NoLeader
+            | Self::QuorumLost
+            | Self::DivergedHistory
+            | Self::StateMismatch
+            | Self::ServerDown
+            | Self::ServerUnhealthy
+            | Self::NoFailureTolerance
+            | Self::EvenVoters
+            | Self::BootstrapFlag
+            | Self::MixedReleases
+            | Self::CertificateExpiry
+            | Self::DatacenterUnreachable
+            | Self::Other => true,
             Self::Shortage
-                | Self::DiskStalled
-                | Self::Stuck
-                | Self::DuplicateIdentity
-                | Self::ForeignCluster
-                | Self::MeshRootExpiry
-                | Self::FailedMembers
-                | Self::CriticalNodes
-                | Self::CriticalServices
-        )
+            | Self::DiskStalled
+            | Self::Stuck
+            | Self::DuplicateIdentity
+            | Self::ForeignCluster
+            | Self::MeshRootExpiry
+            | Self::FailedMembers
+            | Self::CriticalNodes
+            | Self::CriticalServices => false,
+        }
     }
 }
 
