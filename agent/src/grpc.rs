@@ -25,7 +25,6 @@ mod services;
 
 use connection::Transport;
 use metrics::Usage;
-pub(crate) use services::status;
 
 /// Pause after a failed accept. The process is usually out of file descriptors, and an immediate retry would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod error;
+mod grpc_status;
 mod read;
 mod state_check;
 

@@ -9,7 +9,7 @@ use futures::stream;
 use tonic::Status;
 
 use super::call::Messages;
-use crate::node::{Error, Node, ReadOptions};
+use crate::node::{Node, ReadOptions};
 use agent_state::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Answer, Query};
 
 pub(super) mod acl;
@@ -29,29 +29,6 @@ pub(super) fn caller(node: &Node, token: &str) -> Node {
     }
 }
 
-/// The status for an error. After `ResourceExhausted`, dataplanes move to another server.
-pub(crate) fn status(error: Error) -> Status {
-    let text = error.to_string();
-    match error {
-        Error::Denied(_) if error.is_unknown_token() => Status::unauthenticated(text),
-        Error::Denied(why) => Status::permission_denied(why),
-        Error::RateExceeded | Error::CallRateExceeded => Status::resource_exhausted(text),
-        Error::NoLeader
-        | Error::NoServers
-        | Error::ShuttingDown
-        | Error::NoRoom(_)
-        | Error::Busy
-        | Error::NoPath
-        | Error::Unreachable
-        | Error::LeaderRateExceeded => Status::unavailable(text),
-        Error::Refused(_) => Status::failed_precondition(text),
-        Error::Unknown
-        | Error::NoSuchMember(_)
-        | Error::NoSuchPeer(_)
-        | Error::NoTransferTarget => Status::unknown(text),
-    }
-}
-
 /// Refuses a namespace or partition other than the default one.
 fn check_scope(namespace: &str, partition: &str) -> Result<(), Status> {
     for (field, name) in [("namespace", namespace), ("partition", partition)] {
@@ -66,7 +43,7 @@ fn check_scope(namespace: &str, partition: &str) -> Result<(), Status> {
 
 /// Requires a token that exists and is not the anonymous one, whatever its permissions are.
 async fn require_any_token(node: &Node) -> Result<(), Status> {
-    match node.holder().await.map_err(status)? {
+    match node.holder().await.map_err(Status::from)? {
         Some(holder) if holder.accessor() == ANONYMOUS_ACCESSOR => Err(Status::unauthenticated(
             "this method needs an ACL token: send one in the metadata field x-consul-token",
         )),
@@ -77,7 +54,7 @@ async fn require_any_token(node: &Node) -> Result<(), Status> {
 /// Reads from this server's own state, so that proxies can start while there is no leader.
 async fn read_stale(node: &Node, query: Query) -> Result<Answer, Status> {
     let reply = node.read(query, ReadOptions::stale_after(0, Duration::ZERO));
-    Ok(reply.await.map_err(status)?.answer)
+    Ok(reply.await.map_err(Status::from)?.answer)
 }
 
 /// Streams a view of a query's answer to the holder of any token: at once, and whenever the view changes. The stream
@@ -121,7 +98,7 @@ async fn until_revoked(node: &Node) -> Status {
 /// Waits for an answer after `index`, and advances that.
 async fn next_answer(node: &Node, query: &Query, index: &mut u64) -> Result<Answer, Status> {
     let reply = node.read(query.clone(), ReadOptions::stale_after(*index, WAIT_MAX));
-    let reply = reply.await.map_err(status)?;
+    let reply = reply.await.map_err(Status::from)?;
     // Index 0 would not block.
     *index = reply.index.max(1);
     Ok(reply.answer)

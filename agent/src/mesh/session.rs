@@ -13,7 +13,6 @@ use tonic::{Status, Streaming};
 use super::ControlPlane;
 use super::inputs::{Inputs, WithoutWaiting};
 use super::read::{Observation, Topic};
-use crate::grpc::status;
 use crate::node::{Error, Node};
 use agent_acl::{Access, Resource};
 use agent_state::Service;
@@ -224,7 +223,7 @@ impl Session {
                 self.next_check = Some(Instant::now() + RECHECK_INTERVAL_MIN);
                 return Ok(());
             }
-            Err(error) => return Err(status(error)),
+            Err(error) => return Err(error.into()),
         };
         self.is_outdated |= self.inputs.set_holder(holder.clone());
         let grants = (holder.is_some() && self.node().is_server()).then_some(Topic::Grants);
@@ -245,7 +244,7 @@ impl Session {
         };
         if let Some(holder) = holder {
             let allowed = holder.need(Resource::Service, identity, Access::Write);
-            allowed.map_err(|denied| status(denied.into()))?;
+            allowed.map_err(Error::from)?;
         }
         let wanted = (service, self.agent());
         let changed = self.assignments.iter().filter(|(_, assignment)| {

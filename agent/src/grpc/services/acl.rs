@@ -6,7 +6,7 @@ use std::time::Duration;
 use prost::Message;
 use tonic::Status;
 
-use super::{check_scope, status};
+use super::check_scope;
 use crate::node::{Error, Node, ReadOptions};
 use agent_acl::login::Login;
 use agent_state::{AclQuery, AclToken, Query};
@@ -85,7 +85,7 @@ pub(crate) async fn logout(node: &Node, request: LogoutRequest) -> Result<(), St
     }
     match target.with_token(&request.token).logout().await {
         Err(error) if error.is_unknown_token() => Ok(()),
-        result => result.map_err(status),
+        result => result.map_err(Status::from),
     }
 }
 
@@ -105,7 +105,7 @@ fn login_status(error: Error) -> Status {
             None if why.contains("rejected the bearer token") => Status::unauthenticated(why),
             None => Status::permission_denied(why),
         },
-        other => status(other),
+        other => other.into(),
     }
 }
 

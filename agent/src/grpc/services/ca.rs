@@ -8,7 +8,7 @@ use tokio_rustls::rustls::pki_types::CertificateSigningRequestDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tonic::Status;
 
-use super::{status, watch};
+use super::watch;
 use crate::ca::{self, spiffe};
 use crate::grpc::call::Messages;
 use crate::node::{Error, Node};
@@ -89,7 +89,7 @@ fn sign_status(error: Error) -> Status {
         Error::Refused(why) if !is(ca::Error::Uninitialized) && !is(ca::Error::Disabled) => {
             Status::invalid_argument(why)
         }
-        _ => status(error),
+        _ => error.into(),
     }
 }
 

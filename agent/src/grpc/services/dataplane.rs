@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{check_scope, read_stale, require_any_token, status};
+use super::{check_scope, read_stale, require_any_token};
 use crate::envoy_admin_log;
 use crate::node::Node;
 use agent_acl::{Access, Resource};
@@ -104,14 +104,14 @@ pub(crate) async fn bootstrap_params(
     request: BootstrapRequest,
 ) -> Result<BootstrapResponse, Status> {
     check_scope(&request.namespace, &request.partition)?;
-    node.holder().await.map_err(status)?;
+    node.holder().await?;
     let agent = node.as_agent();
     let found = services_of_node(&agent, &request).await?;
     let mut services = found.services.iter();
     let service = services.find(|service| service.id.eq_ignore_ascii_case(&request.service_id));
     let service = service.ok_or_else(|| Status::not_found("Service not found"))?;
     let allowed = node.need(Resource::Service, &service.service, Access::Read);
-    allowed.await.map_err(status)?;
+    allowed.await?;
 
     let proxy = service.mesh.as_ref().map(|mesh| mesh.proxy.as_str());
     let proxy: Value = serde_json::from_str(proxy.unwrap_or_default()).unwrap_or_default();
