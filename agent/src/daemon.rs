@@ -132,7 +132,7 @@ pub(crate) fn run(
     let _temporary = TemporaryDataDir::create(&config)?;
     let remedy = "stop it, or use a different data_dir";
     let _lock = lock_data_dir(&config.data_dir, remedy)?;
-    let finished = data_dir::finish(&Env::real(), &config.data_dir);
+    let finished = data_dir::clone::finish(&Env::real(), &config.data_dir);
     finished.map_err(failed("complete the clone in", &config.data_dir))?;
     let log = shortage::retry(|| Log::install(&config.log))?;
     let _flush = FlushOnDrop(log.clone());

@@ -7,7 +7,8 @@ use uuid::Uuid;
 
 use super::{CommandResult, Failure, Io, flags};
 use crate::daemon::lock_data_dir;
-use crate::data_dir::{self, BEFORE_CLONE, Role};
+use crate::data_dir;
+use crate::data_dir::clone::{BEFORE_CLONE, Role};
 use agent_env::Env;
 use agent_raft::Position;
 
@@ -46,11 +47,11 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     // The voter comes last, so that the same command chooses it again after a crash.
     plan.sort_by_key(|(_, role)| matches!(role, Role::Voter(_)));
     for (directory, role) in &plan {
-        let prepared = data_dir::prepare(&env, directory, *role).await;
+        let prepared = data_dir::clone::prepare(&env, directory, *role).await;
         prepared.map_err(failed(directory, "no directory was changed"))?;
     }
     for (directory, _) in &plan {
-        let committed = data_dir::commit(&env, directory);
+        let committed = data_dir::clone::commit(&env, directory);
         committed.map_err(failed(directory, "fix this and run the command again"))?;
     }
     if let Some(Source { cluster: from, .. }) = source {
@@ -87,7 +88,7 @@ fn check_directories(directories: &[PathBuf]) -> Result<(), Failure> {
     for directory in directories {
         let shown = directory.display();
         let found = directory.canonicalize().ok();
-        let Some(found) = found.filter(|found| data_dir::is_used(found)) else {
+        let Some(found) = found.filter(|found| data_dir::clone::is_used(found)) else {
             return Err(Failure::Message(format!(
                 "{shown} is not the data directory of an agent: it has neither node-id nor raft"
             )));
@@ -113,9 +114,9 @@ async fn most_complete<'a>(
 ) -> Result<Option<Source<'a>>, Failure> {
     let mut best: Option<Source<'_>> = None;
     for directory in directories {
-        let finished = data_dir::finish(env, directory);
+        let finished = data_dir::clone::finish(env, directory);
         finished.map_err(failed(directory, "fix this and run the command again"))?;
-        let last = data_dir::last_entry(env, directory).await;
+        let last = data_dir::clone::last_entry(env, directory).await;
         let remedy = "move its raft directory aside to clone the data of the others";
         let Some(last) = last.map_err(failed(directory, remedy))? else {
             continue;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Error, failed};
 use crate::config::Config;
-use crate::data_dir::{self, OWNER, Role};
+use crate::data_dir::{self, OWNER, clone::Role};
 pub(super) use crate::pod::of_pod;
 use agent_env::{Env, write_atomic};
 
@@ -80,8 +80,8 @@ pub(super) async fn bind(
 }
 
 async fn replace_identity(env: &Env, directory: &Path, role: Role) -> io::Result<()> {
-    data_dir::prepare(env, directory, role).await?;
-    data_dir::commit(env, directory)
+    data_dir::clone::prepare(env, directory, role).await?;
+    data_dir::clone::commit(env, directory)
 }
 
 #[cfg(test)]
