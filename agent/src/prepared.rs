@@ -1,10 +1,13 @@
-//! Evaluation of prepared queries: templates, failover, and the choice of instances. Pure.
+//! Prepared queries: templates, failover, and the choice of instances. Pure, but for the reads of an execution.
+
+mod execute;
 
 use regex_lite::Captures;
 
 use agent_state::filter::pattern;
 use agent_state::{CheckStatus, PreparedQuery, Query, QueryFailover, ServiceHealth};
 use agent_types::duration;
+pub(crate) use execute::{Authority, Outcome, Reader, definition, execute};
 
 /// The only template type.
 const PREFIX_MATCH: &str = "name_prefix_match";
@@ -39,7 +42,7 @@ pub fn check(query: &PreparedQuery) -> Result<(), String> {
 ///
 /// # Errors
 /// If the template is invalid.
-pub fn render(query: &PreparedQuery, name: &str) -> Result<PreparedQuery, String> {
+fn render(query: &PreparedQuery, name: &str) -> Result<PreparedQuery, String> {
     let mut rendered = query.clone();
     if query.template.kind.is_empty() {
         return Ok(rendered);
@@ -135,7 +138,7 @@ impl Names<'_> {
 
 /// The datacenters to search, in this order, if the local one has no instance: the nearest `nearest_n`, then the named
 /// ones that are known. `others` are all remote datacenters, the nearest first.
-pub fn failover(settings: &QueryFailover, others: &[String]) -> Vec<String> {
+fn failover(settings: &QueryFailover, others: &[String]) -> Vec<String> {
     let nearest = usize::try_from(settings.nearest_n).unwrap_or(usize::MAX);
     let mut chosen: Vec<String> = others.iter().take(nearest).cloned().collect();
     for named in &settings.datacenters {
@@ -148,7 +151,7 @@ pub fn failover(settings: &QueryFailover, others: &[String]) -> Vec<String> {
 
 /// The query for all instances from which a prepared query chooses: of its service, or of the service's mesh endpoints
 /// if the query or the request asks for them.
-pub fn health_query(query: &PreparedQuery, connect: bool) -> Query {
+fn health_query(query: &PreparedQuery, connect: bool) -> Query {
     let (service, tags, passing) = (query.service.service.clone(), Vec::new(), false);
     match connect || query.service.connect {
         true => Query::MeshHealth {
@@ -165,7 +168,7 @@ pub fn health_query(query: &PreparedQuery, connect: bool) -> Query {
 }
 
 /// Whether an instance matches the health, tag and metadata conditions of a prepared query.
-pub fn matches(query: &PreparedQuery, entry: &ServiceHealth) -> bool {
+fn matches(query: &PreparedQuery, entry: &ServiceHealth) -> bool {
     let wanted = &query.service;
     let healthy = entry.checks.iter().all(|check| match check.status {
         _ if wanted.ignore_check_ids.contains(&check.check_id) => true,

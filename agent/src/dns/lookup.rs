@@ -1,5 +1,7 @@
 //! Looks up the answer to a question in the state.
 
+mod prepared_query;
+
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -10,15 +12,12 @@ use super::answer::{Basis, Content, Group, RecordBuilder, is_healthy, select_por
 use super::name::{Domains, NameTarget};
 use super::{Api, Reader};
 use crate::config::Dns;
-use crate::prepared;
 use crate::rpc::{self, Consistency, ReadOptions, Reply};
 use crate::translate;
-use agent_acl::HIDDEN_SECRET;
 use agent_env::{Env, Random as _, SeededRandom};
 use agent_state::entries::gateways::{API, GatewayService};
-use agent_state::{Answer, PreparedQuery, Query, QueryFailover, ServiceHealth};
+use agent_state::{Answer, Query, ServiceHealth};
 use agent_types::Secret;
-use agent_types::coordinate::RttOrder;
 
 /// Name of the service under which servers are registered.
 const SERVER_SERVICE: &str = "consul";
@@ -178,125 +177,6 @@ impl<A: Api> Lookup<A> {
             translate_answers: false,
             ..self.at(self.domains.datacenter.clone())
         }
-    }
-
-    /// Executes a prepared query.
-    async fn prepared(
-        &self,
-        name: &str,
-        client: IpAddr,
-        builder: &RecordBuilder<'_>,
-    ) -> Result<Content, rpc::Error> {
-        let id_or_name = name.to_owned();
-        let find = Query::PreparedQuery { id_or_name };
-        let mut found = self.read(find.clone()).await?.answer;
-        if matches!(&found, Answer::PreparedQuery(Some(query)) if query.token == HIDDEN_SECRET) {
-            // Whoever runs it need not know what it runs with.
-            found = self.read_as(Reader::Agent, find).await?.answer;
-        }
-        let Answer::PreparedQuery(Some(query)) = found else {
-            return Ok(builder.nx_domain());
-        };
-        let query = prepared::render(&query, name).map_err(rpc::Error::Refused)?;
-        let reader = match query.token.as_str() {
-            // A client's agent is not told the token either.
-            "" | HIDDEN_SECRET => self.reader.clone(),
-            secret => Reader::Token(Secret(secret.to_owned())),
-        };
-        let (mut instances, mut is_filtered) = self.matching_instances(&reader, &query).await?;
-        self.sort_by_distance(&reader, &query.service.near, client, &mut instances)
-            .await?;
-        let ttl = agent_types::duration::parse(&query.dns.ttl).ok();
-        let service = &query.service.service;
-        if instances.is_empty() {
-            for datacenter in self.failover(&query.service.failover).await? {
-                let remote = self.at(datacenter);
-                match remote.matching_instances(&reader, &query).await {
-                    Ok((found, filtered)) if found.is_empty() => is_filtered |= filtered,
-                    Ok((found, _)) => {
-                        let datacenter = &remote.domains.datacenter;
-                        let builder = RecordBuilder {
-                            datacenter,
-                            ..*builder
-                        };
-                        return Ok(builder.instances(service, &found, ttl));
-                    }
-                    Err(error) => {
-                        let datacenter = &remote.domains.datacenter;
-                        tracing::error!(target: "dns", %datacenter, %error, "Failed querying for service in datacenter");
-                    }
-                }
-            }
-        }
-        if instances.is_empty() && is_filtered && query.token == HIDDEN_SECRET {
-            return Err(rpc::Error::Refused(
-                "the DNS token finds no instances, and this agent has no access to the token of this prepared query: query a server's DNS interface, or grant the DNS token service:read and node:read".to_owned(),
-            ));
-        }
-        Ok(builder.instances(service, &instances, ttl))
-    }
-
-    /// The instances in this datacenter that match a prepared query, in random order, and whether ACLs hide others.
-    async fn matching_instances(
-        &self,
-        reader: &Reader,
-        query: &PreparedQuery,
-    ) -> Result<(Vec<ServiceHealth>, bool), rpc::Error> {
-        let search = prepared::health_query(query, false);
-        let reply = self.read_as(reader.clone(), search).await?;
-        let Answer::ServiceHealth(mut instances) = reply.answer else {
-            return Ok((Vec::new(), reply.filtered));
-        };
-        instances.retain(|entry| prepared::matches(query, entry));
-        self.shuffle(&mut instances);
-        Ok((instances, reply.filtered))
-    }
-
-    /// The datacenters to query if there are no local instances.
-    async fn failover(&self, settings: &QueryFailover) -> Result<Vec<String>, rpc::Error> {
-        if settings.nearest_n == 0 && settings.datacenters.is_empty() {
-            return Ok(Vec::new());
-        }
-        let mut others = self.api.datacenters().await?;
-        others.retain(|name| *name != self.domains.datacenter);
-        Ok(prepared::failover(settings, &others))
-    }
-
-    /// Sorts by the distance from a node, if its coordinate is known.
-    async fn sort_by_distance(
-        &self,
-        reader: &Reader,
-        near: &str,
-        client: IpAddr,
-        instances: &mut [ServiceHealth],
-    ) -> Result<(), rpc::Error> {
-        let of_client;
-        let near: &str = match near {
-            "" => return Ok(()),
-            "_agent" => &self.domains.node,
-            "_ip" => {
-                let address = client.to_canonical().to_string();
-                let owners = Query::AddressOwners { address };
-                let found = self.read_as(reader.clone(), owners).await?.answer;
-                let Answer::AddressOwners { nodes, .. } = found else {
-                    return Ok(());
-                };
-                of_client = nodes;
-                match of_client.first() {
-                    Some(node) => &node.node,
-                    None => return Ok(()),
-                }
-            }
-            node => node,
-        };
-        let places = self.read_as(reader.clone(), Query::Coordinates).await?;
-        if let Answer::Coordinates(rows) = places.answer {
-            let places = rows.iter().map(|row| (row.node.as_str(), &row.place));
-            if let Some(order) = RttOrder::new(near, places) {
-                order.sort(instances, |entry| &entry.node.node);
-            }
-        }
-        Ok(())
     }
 
     /// Looks up the names of an address; `None` if no node or service has it.

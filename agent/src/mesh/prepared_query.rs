@@ -7,10 +7,10 @@ use futures::future::select_all;
 use tokio::time::timeout;
 
 use crate::node::{Error, Node, ReadOptions};
-use crate::prepared;
-use agent_acl::HIDDEN_SECRET;
-use agent_state::{Answer, PreparedQuery, Query, ServiceHealth};
-use agent_xds::{Instances, Selection};
+use crate::prepared::{self, Authority, Outcome};
+use crate::rpc::Reply;
+use agent_state::Query;
+use agent_xds::{Fact, Instances, Selection};
 
 /// Longest time between two executions. The order of datacenters for failover changes without notice. Consul's interval.
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
@@ -26,11 +26,7 @@ pub(super) struct Execution {
 
 impl Execution {
     /// Executes the query, once one of the answers that the last execution used has changed.
-    pub(super) async fn next(
-        &mut self,
-        node: &Node,
-        selection: &Selection,
-    ) -> Result<Instances, Error> {
+    pub(super) async fn next(&mut self, node: &Node, selection: &Selection) -> Result<Fact, Error> {
         self.changed().await;
         let result = self.execute(node, selection).await;
         if result.is_err() {
@@ -54,81 +50,79 @@ impl Execution {
         }
     }
 
-    async fn execute(&mut self, node: &Node, selection: &Selection) -> Result<Instances, Error> {
-        let (name, datacenter) = (&selection.name, &selection.datacenter);
-        let mut query = self.definition(node, name).await?;
-        if query
-            .as_ref()
-            .is_some_and(|query| query.token == HIDDEN_SECRET)
+    async fn execute(&mut self, node: &Node, selection: &Selection) -> Result<Fact, Error> {
+        let (name, datacenter) = (&selection.name, selection.datacenter.as_str());
+        let mut reader = Recorder {
+            node,
+            datacenter,
+            reads: &mut self.reads,
+        };
+        let mut executed = match prepared::execute(&mut reader, name, true).await? {
+            Outcome::Executed(executed) => executed,
+            Outcome::NoSuchQuery => {
+                let none = Instances::new(selection, name, datacenter, &[]);
+                return Ok(Fact::Instances(none));
+            }
+            Outcome::TokenHidden => {
+                return Ok(Fact::Unavailable(format!(
+                    "the proxy's token finds no instances, and this agent has no access to the token of the prepared query {name:?}: grant the proxy's token service:read and node:read"
+                )));
+            }
+        };
+        let is_empty = executed.instances.is_empty();
+        // The instances in a datacenter that does not respond may still work.
+        if is_empty
+            && self.has_failed_over
+            && let Some((_, error)) = executed.failures.pop()
         {
-            query = self.definition(&node.as_agent(), name).await?;
+            return Err(error);
         }
-        let Some(query) = query else {
-            return Ok(Instances::new(selection, name, datacenter, &[]));
+        let remote = executed.failed_over_to.as_deref().filter(|_| !is_empty);
+        self.has_failed_over = remote.is_some();
+        Ok(Fact::Instances(Instances::new(
+            selection,
+            &executed.query.service.service,
+            remote.unwrap_or(datacenter),
+            &executed.instances,
+        )))
+    }
+}
+
+/// Reads with a proxy's token, and records what to watch.
+struct Recorder<'a> {
+    node: &'a Node,
+    datacenter: &'a str,
+    reads: &'a mut Vec<(Node, Query, u64)>,
+}
+
+impl prepared::Reader for Recorder<'_> {
+    type Error = Error;
+
+    fn datacenter(&self) -> &str {
+        self.datacenter
+    }
+
+    async fn datacenters(&self) -> Result<Vec<String>, Error> {
+        let all = self.node.datacenters().await?;
+        Ok(all.into_iter().map(|one| one.name).collect())
+    }
+
+    async fn read(
+        &mut self,
+        authority: Authority<'_>,
+        failover: Option<&str>,
+        query: Query,
+    ) -> Result<Reply, Error> {
+        let mut node = match authority {
+            Authority::Caller => self.node.clone(),
+            Authority::Agent => self.node.as_agent(),
+            Authority::Token(secret) => self.node.with_token(secret),
         };
-        let node = match query.token.as_str() {
-            // Only a server knows the token of a query. Elsewhere the proxy's own token must do.
-            "" | HIDDEN_SECRET => node.clone(),
-            secret => node.with_token(secret),
-        };
-        let service = &query.service.service;
-        let found = self.search(&node, &query).await?;
-        let settings = &query.service.failover;
-        if found.is_empty() && (settings.nearest_n > 0 || !settings.datacenters.is_empty()) {
-            let others = node.datacenters().await?.into_iter().map(|one| one.name);
-            let others: Vec<String> = others.filter(|name| name != datacenter).collect();
-            let mut failure = None;
-            for other in prepared::failover(settings, &others) {
-                match self.search(&node.for_datacenter(&other), &query).await {
-                    Ok(found) if found.is_empty() => {}
-                    Ok(found) => {
-                        self.has_failed_over = true;
-                        return Ok(Instances::new(selection, service, &other, &found));
-                    }
-                    Err(error) => failure = Some(error),
-                }
-            }
-            // The instances there may still work.
-            if let Some(error) = failure.filter(|_| self.has_failed_over) {
-                return Err(error);
-            }
+        if let Some(datacenter) = failover {
+            node = node.for_datacenter(datacenter);
         }
-        self.has_failed_over = false;
-        Ok(Instances::new(selection, service, datacenter, &found))
-    }
-
-    async fn definition(
-        &mut self,
-        node: &Node,
-        name: &str,
-    ) -> Result<Option<PreparedQuery>, Error> {
-        let id_or_name = name.to_owned();
-        let Answer::PreparedQuery(query) =
-            self.read(node, Query::PreparedQuery { id_or_name }).await?
-        else {
-            return Err(Error::Unknown);
-        };
-        let rendered = query.map(|query| prepared::render(&query, name));
-        rendered.transpose().map_err(Error::Refused)
-    }
-
-    async fn search(
-        &mut self,
-        node: &Node,
-        query: &PreparedQuery,
-    ) -> Result<Vec<ServiceHealth>, Error> {
-        let Answer::ServiceHealth(mut found) =
-            self.read(node, prepared::health_query(query, true)).await?
-        else {
-            return Err(Error::Unknown);
-        };
-        found.retain(|row| prepared::matches(query, row));
-        Ok(found)
-    }
-
-    async fn read(&mut self, node: &Node, query: Query) -> Result<Answer, Error> {
         let reply = node.read(query.clone(), ReadOptions::default()).await?;
-        self.reads.push((node.clone(), query, reply.index));
-        Ok(reply.answer)
+        self.reads.push((node, query, reply.index));
+        Ok(reply)
     }
 }

@@ -223,9 +223,7 @@ impl Reader {
             }
             Need::Instances(selection) => {
                 let execution = self.prepared_query.get_or_insert_default();
-                Box::pin(execution.next(node, selection))
-                    .await
-                    .map(Fact::Instances)
+                Box::pin(execution.next(node, selection)).await
             }
             _ => {
                 if std::mem::replace(&mut self.query.index, 1) > 0 {

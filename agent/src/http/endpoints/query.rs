@@ -20,7 +20,8 @@ use crate::http::response::{Response, empty};
 use crate::http::views::{HealthView, with_nulls};
 use crate::http::{Api, Server};
 use crate::node;
-use crate::prepared;
+use crate::prepared::{self, Authority};
+use crate::rpc::Reply;
 use agent_acl::{Access, HIDDEN_SECRET, Resource};
 use agent_state::{
     Answer, Command, Outcome, PreparedQuery, PreparedQueryCommand, Query, QueryDns, QueryFailover,
@@ -221,107 +222,98 @@ async fn execute<A: Api>(
             .parse()
             .map_err(|_| Error::bad_request(format!("Bad limit {text:?}")))?,
     };
-    let (mut query, _) = rendered(server, request, name).await?;
-    if query.token == HIDDEN_SECRET {
-        // Whoever runs it need not know what it runs with; a client's agent is not told either.
-        (query, _) = rendered(&server.as_agent(), request, name).await?;
-    }
-    let own;
-    let server = match query.token.as_str() {
-        "" => server,
-        HIDDEN_SECRET => {
+    let mut reader = RequestReader::new(server, params);
+    let executed = match prepared::execute(&mut reader, name, params.is_set("connect")).await? {
+        prepared::Outcome::Executed(executed) => *executed,
+        prepared::Outcome::NoSuchQuery => return Err(not_found()),
+        prepared::Outcome::TokenHidden => {
             return Err(Error::internal(
                 "this query runs with its own token, which this agent has no access to: send the request to a server",
             ));
         }
-        secret => {
-            own = server.with_token(secret);
-            &own
-        }
     };
-    let (mut found, mut meta) = search(server, params, &query).await?;
-    let mut datacenter = server.datacenter().to_owned();
-    let mut failovers = 0;
-    for other in failover(server, &query, found.is_empty()).await? {
-        failovers += 1;
-        match search(&server.for_datacenter(&other), params, &query).await {
-            Ok((there, of)) => (found, meta, datacenter) = (there, of, other),
-            Err(error) => {
-                tracing::error!(target: "http", datacenter = %other, error = %error.text, "Failed querying for service in datacenter");
-            }
-        }
-        if !found.is_empty() {
-            break;
-        }
+    for (datacenter, error) in &executed.failures {
+        tracing::error!(target: "http", %datacenter, error = %error.text, "Failed querying for service in datacenter");
     }
+    let (query, mut found) = (&executed.query, executed.instances);
+    shuffle(server, &mut found);
     // Who asks knows better where it is than who wrote the query.
     let near = params.non_empty("near").unwrap_or(&query.service.near);
-    let near = NearSort::from_node(server, params, near).await?;
-    if failovers == 0 {
+    let own = with_authority(server, Authority::of(query));
+    let near = NearSort::from_node(own.as_ref().unwrap_or(server), params, near).await?;
+    if executed.failovers == 0 {
         near.sort(&mut found, |entry| &entry.node.node);
     }
     found.truncate(if limit == 0 { usize::MAX } else { limit });
-    let (headers, meta) = meta;
+    let (headers, meta) = reader.last.ok_or_else(unexpected)?;
     let executed = Executed {
         service: &query.service.service,
         nodes: found.iter().map(HealthView::of).collect(),
         dns: &query.dns,
-        datacenter: &datacenter,
-        failovers,
+        datacenter: (executed.failed_over_to.as_deref()).unwrap_or(server.datacenter()),
+        failovers: executed.failovers,
         meta,
     };
     Ok(headers.add_to(server.json(params, &executed)))
 }
 
-/// The matching instances in the request's datacenter, in random order.
-async fn search<A: Api>(
-    server: &Server<A>,
-    params: &Params,
-    query: &PreparedQuery,
-) -> Result<(Vec<ServiceHealth>, (Headers, BodyMeta)), Error> {
-    let search = prepared::health_query(query, params.is_set("connect"));
-    let (answer, meta) = read_with_meta(server, params, &search).await?;
-    let Answer::ServiceHealth(mut found) = answer else {
-        return Err(unexpected());
-    };
-    found.retain(|entry| prepared::matches(query, entry));
-    shuffle(server, &mut found);
-    Ok((found, meta))
+/// Reads as the parameters of a request say.
+struct RequestReader<'a, A> {
+    server: &'a Server<A>,
+    params: &'a Params,
+    /// The headers of the last reply, and what the body repeats of them.
+    last: Option<(Headers, BodyMeta)>,
 }
 
-/// Reads without blocking. Also returns the headers, and what the body repeats of them.
-async fn read_with_meta<A: Api>(
-    server: &Server<A>,
-    params: &Params,
-    query: &Query,
-) -> Result<(Answer, (Headers, BodyMeta)), Error> {
-    let read = Read::for_prepared_query(server, params)?;
-    let found = read.find(server, query).await?;
-    let headers = read.headers(server, &found, found.index(query));
-    let reply = found.reply(query).await;
-    let meta = BodyMeta::of(&reply, effective(read.consistency()));
-    Ok((translated(server, reply.answer), (headers, meta)))
-}
-
-/// The datacenters for failover.
-async fn failover<A: Api>(
-    server: &Server<A>,
-    query: &PreparedQuery,
-    is_needed: bool,
-) -> Result<Vec<String>, Error> {
-    let settings = &query.service.failover;
-    if !is_needed || (settings.nearest_n == 0 && settings.datacenters.is_empty()) {
-        return Ok(Vec::new());
+impl<'a, A> RequestReader<'a, A> {
+    fn new(server: &'a Server<A>, params: &'a Params) -> Self {
+        Self {
+            server,
+            params,
+            last: None,
+        }
     }
-    let mut others: Vec<String> = server
-        .api()
-        .datacenters()
-        .await?
-        .into_iter()
-        .map(|one| one.name)
-        .collect();
-    others.retain(|name| name != server.datacenter());
-    Ok(prepared::failover(settings, &others))
+}
+
+impl<A: Api> prepared::Reader for RequestReader<'_, A> {
+    type Error = Error;
+
+    fn datacenter(&self) -> &str {
+        self.server.datacenter()
+    }
+
+    async fn datacenters(&self) -> Result<Vec<String>, Error> {
+        let all = self.server.api().datacenters().await?;
+        Ok(all.into_iter().map(|one| one.name).collect())
+    }
+
+    async fn read(
+        &mut self,
+        authority: Authority<'_>,
+        failover: Option<&str>,
+        query: Query,
+    ) -> Result<Reply, Error> {
+        let own = with_authority(self.server, authority);
+        let server = own.as_ref().unwrap_or(self.server);
+        let remote = failover.map(|datacenter| server.for_datacenter(datacenter));
+        let server = remote.as_ref().unwrap_or(server);
+        let read = Read::for_prepared_query(server, self.params)?;
+        let found = read.find(server, &query).await?;
+        let headers = read.headers(server, &found, found.index(&query));
+        let mut reply = found.reply(&query).await;
+        self.last = Some((headers, BodyMeta::of(&reply, effective(read.consistency()))));
+        reply.answer = translated(server, reply.answer);
+        Ok(reply)
+    }
+}
+
+/// The API with these permissions; `None` for those of the request.
+fn with_authority<A: Api>(server: &Server<A>, authority: Authority<'_>) -> Option<Server<A>> {
+    match authority {
+        Authority::Caller => None,
+        Authority::Agent => Some(server.as_agent()),
+        Authority::Token(secret) => Some(server.with_token(secret)),
+    }
 }
 
 fn shuffle<A: Api>(server: &Server<A>, entries: &mut [ServiceHealth]) {
@@ -335,7 +327,9 @@ async fn explain<A: Api>(
     request: &Request,
     name: &str,
 ) -> Result<Response, Error> {
-    let (query, (headers, meta)) = rendered(server, request, name).await?;
+    let mut reader = RequestReader::new(server, &request.params);
+    let query = prepared::definition(&mut reader, Authority::Caller, name).await?;
+    let (query, (headers, meta)) = query.zip(reader.last).ok_or_else(not_found)?;
     // The answer to this query holds only what the token may list.
     let listed = read_now(server, &request.params, Query::PreparedQueries).await?;
     let Answer::PreparedQueries(listed) = listed else {
@@ -347,23 +341,6 @@ async fn explain<A: Api>(
     let query = with_nulls(query);
     let explained = Explained { query, meta };
     Ok(headers.add_to(server.json(&request.params, &explained)))
-}
-
-/// The query for this name or id, with its template rendered, and the metadata of its reply.
-async fn rendered<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    name: &str,
-) -> Result<(PreparedQuery, (Headers, BodyMeta)), Error> {
-    let find = Query::PreparedQuery {
-        id_or_name: name.to_owned(),
-    };
-    let (answer, meta) = read_with_meta(server, &request.params, &find).await?;
-    let Answer::PreparedQuery(Some(query)) = answer else {
-        return Err(not_found());
-    };
-    let query = prepared::render(&query, name).map_err(Error::internal)?;
-    Ok((query, meta))
 }
 
 async fn decode<A: Api>(

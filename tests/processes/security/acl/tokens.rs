@@ -4,7 +4,7 @@ use std::fs;
 
 use tests::run;
 
-use super::{AclServer, MANAGEMENT_TOKEN};
+use super::{AclServer, MANAGEMENT_TOKEN, Token};
 
 #[test]
 fn acl_bootstrap_works_once_and_again_with_a_reset_file() {
@@ -241,7 +241,7 @@ fn a_token_from_set_agent_token_survives_a_restart() {
 
 #[test]
 fn a_prepared_query_runs_with_the_token_that_it_names() {
-    let server = AclServer::new();
+    let mut server = AclServer::new();
     server.add_data();
     let http = server.http();
     let web = server.token(
@@ -282,6 +282,30 @@ fn a_prepared_query_runs_with_the_token_that_it_names() {
     let reply = http.put(&path, query.to_string()).expect("an answer");
     assert_eq!(reply.status, 200, "{}", reply.text());
     assert_eq!(found("own"), 1);
+
+    // A client agent is not told the token: it uses the caller's, and gives no empty result for lack of it.
+    let file = server.cluster.path("client.hcl");
+    fs::write(&file, "acl { enabled = true default_policy = \"deny\" }").expect("room");
+    let (file, address) = (
+        file.display().to_string(),
+        server.cluster.address("A"),
+    );
+    server.cluster["B"].start(&["-config-file", &file, "-retry-join", &address]);
+    server.cluster["B"].wait_until_up();
+    let on_client = |token: &Token| {
+        let path = format!("/v1/query/own/execute?token={}", token.secret);
+        server.cluster["B"].http().get(&path).expect("an answer")
+    };
+    tests::eventually("the caller's token finds the instance", || {
+        let reply = on_client(&web);
+        match reply.status {
+            200 if reply.json()["Nodes"][0]["Service"]["Service"] == "web" => Ok(()),
+            _ => Err(reply.text()),
+        }
+    });
+    let refused = on_client(&denying);
+    assert_eq!(refused.status, 500);
+    assert!(refused.text().ends_with("send the request to a server"));
 }
 
 #[test]

@@ -1,0 +1,118 @@
+//! Answers `NAME.query.consul`.
+
+use std::net::IpAddr;
+
+use super::Lookup;
+use crate::dns::answer::{Content, RecordBuilder};
+use crate::dns::{Api, Reader};
+use crate::prepared::{self, Authority, Outcome};
+use crate::rpc::{self, Reply};
+use agent_state::{Answer, Query, ServiceHealth};
+use agent_types::Secret;
+use agent_types::coordinate::RttOrder;
+
+impl<A: Api> Lookup<A> {
+    /// Executes a prepared query. `client` is the address of who asks.
+    pub(super) async fn prepared(
+        &self,
+        name: &str,
+        client: IpAddr,
+        builder: &RecordBuilder<'_>,
+    ) -> Result<Content, rpc::Error> {
+        let executed = match prepared::execute(&mut DnsReader(self), name, false).await? {
+            Outcome::Executed(executed) => *executed,
+            Outcome::NoSuchQuery => return Ok(builder.nx_domain()),
+            Outcome::TokenHidden => return Err(rpc::Error::Refused(
+                "the DNS token finds no instances, and this agent has no access to the token of this prepared query: query a server's DNS interface, or grant the DNS token service:read and node:read".to_owned(),
+            )),
+        };
+        for (datacenter, error) in &executed.failures {
+            tracing::error!(target: "dns", %datacenter, %error, "Failed querying for service in datacenter");
+        }
+        let (query, mut instances) = (&executed.query, executed.instances);
+        self.shuffle(&mut instances);
+        if executed.failovers == 0 {
+            let reader = self.reader_with(Authority::of(query));
+            self.sort_by_distance(&reader, &query.service.near, client, &mut instances)
+                .await?;
+        }
+        let datacenter = executed.failed_over_to.as_deref();
+        let builder = RecordBuilder {
+            datacenter: datacenter.unwrap_or(builder.datacenter),
+            ..*builder
+        };
+        let ttl = agent_types::duration::parse(&query.dns.ttl).ok();
+        Ok(builder.instances(&query.service.service, &instances, ttl))
+    }
+
+    fn reader_with(&self, authority: Authority<'_>) -> Reader {
+        match authority {
+            Authority::Caller => self.reader.clone(),
+            Authority::Agent => Reader::Agent,
+            Authority::Token(secret) => Reader::Token(Secret(secret.to_owned())),
+        }
+    }
+
+    /// Sorts by the distance from a node, if its coordinate is known.
+    async fn sort_by_distance(
+        &self,
+        reader: &Reader,
+        near: &str,
+        client: IpAddr,
+        instances: &mut [ServiceHealth],
+    ) -> Result<(), rpc::Error> {
+        let of_client;
+        let near: &str = match near {
+            "" => return Ok(()),
+            "_agent" => &self.domains.node,
+            "_ip" => {
+                let address = client.to_canonical().to_string();
+                let owners = Query::AddressOwners { address };
+                let found = self.read_as(reader.clone(), owners).await?.answer;
+                let Answer::AddressOwners { nodes, .. } = found else {
+                    return Ok(());
+                };
+                of_client = nodes;
+                match of_client.first() {
+                    Some(node) => &node.node,
+                    None => return Ok(()),
+                }
+            }
+            node => node,
+        };
+        let places = self.read_as(reader.clone(), Query::Coordinates).await?;
+        if let Answer::Coordinates(rows) = places.answer {
+            let places = rows.iter().map(|row| (row.node.as_str(), &row.place));
+            if let Some(order) = RttOrder::new(near, places) {
+                order.sort(instances, |entry| &entry.node.node);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads as the DNS settings say.
+struct DnsReader<'a, A>(&'a Lookup<A>);
+
+impl<A: Api> prepared::Reader for DnsReader<'_, A> {
+    type Error = rpc::Error;
+
+    fn datacenter(&self) -> &str {
+        &self.0.domains.datacenter
+    }
+
+    async fn datacenters(&self) -> Result<Vec<String>, rpc::Error> {
+        self.0.api.datacenters().await
+    }
+
+    async fn read(
+        &mut self,
+        authority: Authority<'_>,
+        failover: Option<&str>,
+        query: Query,
+    ) -> Result<Reply, rpc::Error> {
+        let remote = failover.map(|datacenter| self.0.at(datacenter.to_owned()));
+        let lookup = remote.as_ref().unwrap_or(self.0);
+        lookup.read_as(self.0.reader_with(authority), query).await
+    }
+}

@@ -1,0 +1,157 @@
+//! The execution of a prepared query, over a [`Reader`] that HTTP, DNS and the mesh provide.
+
+use super::{failover, health_query, matches, render};
+use crate::rpc::{self, Reply};
+use agent_acl::HIDDEN_SECRET;
+use agent_state::{Answer, PreparedQuery, Query, ServiceHealth};
+
+/// Whose permissions a read has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Authority<'a> {
+    /// Those of whoever executes the query.
+    Caller,
+    /// The agent's own.
+    Agent,
+    /// Those of the token with this secret ID.
+    Token(&'a str),
+}
+
+impl<'a> Authority<'a> {
+    /// The permissions with which a query searches. A client agent is not told the token of a query.
+    pub(crate) fn of(query: &'a PreparedQuery) -> Self {
+        match query.token.as_str() {
+            "" | HIDDEN_SECRET => Self::Caller,
+            secret => Self::Token(secret),
+        }
+    }
+}
+
+/// Reads the state, with the consistency and the cache of one interface.
+pub(crate) trait Reader: Send {
+    type Error: From<rpc::Error> + Send;
+
+    /// The datacenter in which the query is executed.
+    fn datacenter(&self) -> &str;
+
+    /// All datacenters, the nearest first.
+    fn datacenters(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>> + Send;
+
+    /// Reads without blocking. `failover` is another datacenter to read in.
+    fn read(
+        &mut self,
+        authority: Authority<'_>,
+        failover: Option<&str>,
+        query: Query,
+    ) -> impl Future<Output = Result<Reply, Self::Error>> + Send;
+}
+
+/// How an execution ended.
+pub(crate) enum Outcome<E> {
+    /// No query has that name or ID.
+    NoSuchQuery,
+    /// The query has a token that this agent may not know, and ACLs hide every instance from the caller. An empty result
+    /// would be wrong.
+    TokenHidden,
+    Executed(Box<Executed<E>>),
+}
+
+/// The result of a query.
+pub(crate) struct Executed<E> {
+    /// The query, with its template rendered.
+    pub(crate) query: PreparedQuery,
+    /// The matching instances, in the order of the catalog.
+    pub(crate) instances: Vec<ServiceHealth>,
+    /// The last datacenter of the failover that responded.
+    pub(crate) failed_over_to: Option<String>,
+    /// Number of other datacenters that were tried.
+    pub(crate) failovers: u32,
+    /// Those among them that did not respond.
+    pub(crate) failures: Vec<(String, E)>,
+}
+
+/// Executes the query with this name or ID. `connect` asks for the service's mesh endpoints.
+///
+/// # Errors
+/// If a read in the own datacenter fails.
+pub(crate) async fn execute<R: Reader>(
+    reader: &mut R,
+    name: &str,
+    connect: bool,
+) -> Result<Outcome<R::Error>, R::Error> {
+    let mut query = definition(reader, Authority::Caller, name).await?;
+    if query.as_ref().is_some_and(has_hidden_token) {
+        // Whoever executes a query need not know its token.
+        query = definition(reader, Authority::Agent, name).await?;
+    }
+    let Some(query) = query else {
+        return Ok(Outcome::NoSuchQuery);
+    };
+    let (mut instances, mut is_filtered) = search(reader, &query, connect, None).await?;
+    let (mut failed_over_to, mut failovers, mut failures) = (None, 0, Vec::new());
+    let settings = &query.service.failover;
+    if instances.is_empty() && (settings.nearest_n > 0 || !settings.datacenters.is_empty()) {
+        let mut others = reader.datacenters().await?;
+        others.retain(|name| name != reader.datacenter());
+        for other in failover(settings, &others) {
+            failovers += 1;
+            match search(reader, &query, connect, Some(&other)).await {
+                Ok((found, filtered)) => {
+                    (instances, failed_over_to) = (found, Some(other));
+                    is_filtered |= filtered;
+                }
+                Err(error) => failures.push((other, error)),
+            }
+            if !instances.is_empty() {
+                break;
+            }
+        }
+    }
+    if instances.is_empty() && is_filtered && has_hidden_token(&query) {
+        return Ok(Outcome::TokenHidden);
+    }
+    Ok(Outcome::Executed(Box::new(Executed {
+        query,
+        instances,
+        failed_over_to,
+        failovers,
+        failures,
+    })))
+}
+
+/// The query with this name or ID, with its template rendered.
+///
+/// # Errors
+/// If the read fails, or the template is invalid.
+pub(crate) async fn definition<R: Reader>(
+    reader: &mut R,
+    authority: Authority<'_>,
+    name: &str,
+) -> Result<Option<PreparedQuery>, R::Error> {
+    let id_or_name = name.to_owned();
+    let read = reader.read(authority, None, Query::PreparedQuery { id_or_name });
+    let Answer::PreparedQuery(query) = read.await?.answer else {
+        return Err(rpc::Error::Unknown.into());
+    };
+    let rendered = query.map(|query| render(&query, name)).transpose();
+    Ok(rendered.map_err(rpc::Error::Refused)?)
+}
+
+fn has_hidden_token(query: &PreparedQuery) -> bool {
+    query.token == HIDDEN_SECRET
+}
+
+/// The matching instances in one datacenter, and whether ACLs hide others.
+async fn search<R: Reader>(
+    reader: &mut R,
+    query: &PreparedQuery,
+    connect: bool,
+    failover: Option<&str>,
+) -> Result<(Vec<ServiceHealth>, bool), R::Error> {
+    let read = reader.read(Authority::of(query), failover, health_query(query, connect));
+    let reply = read.await?;
+    let Answer::ServiceHealth(mut instances) = reply.answer else {
+        return Err(rpc::Error::Unknown.into());
+    };
+    instances.retain(|entry| matches(query, entry));
+    Ok((instances, reply.filtered))
+}
