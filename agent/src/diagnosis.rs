@@ -14,7 +14,7 @@ use crate::leader::autopilot::ServerHealth;
 use crate::node::ClusterObservations;
 use crate::tls::expiry::{date, is_due};
 use agent_client::tls::pem::Validity;
-use agent_env::Shortage;
+use agent_env::{Shortage, ShortageError};
 use agent_types::diagnosis::Severity::{Critical, Warning};
 use agent_types::diagnosis::{CatalogHealth, Kind, Problem, Step, quote};
 pub(crate) use outage::survivor;
@@ -31,8 +31,8 @@ pub(crate) fn problems(
     let mut found = Vec::new();
     found.extend(
         observed
-            .disk_full
-            .as_deref()
+            .shortage
+            .as_ref()
             .map(|why| shortage(&observed.node, why)),
     );
     found.extend(local::problems(observed));
@@ -69,8 +69,8 @@ fn ask_operator(owner: &str) -> Step {
     )
 }
 
-fn shortage(node: &str, why: &str) -> Problem {
-    let (shortage, error) = Shortage::parse_reason(why);
+fn shortage(node: &str, why: &ShortageError) -> Problem {
+    let ShortageError { shortage, detail } = why;
     let what = match shortage {
         Shortage::DiskSpace => format!("The disk of server {node} is full"),
         _ => format!("Server {node} is {shortage}"),
@@ -79,7 +79,7 @@ fn shortage(node: &str, why: &str) -> Problem {
     Problem::new(
         Kind::Shortage,
         Critical,
-        format!("{what}, so it accepts no writes and cannot lead: {error}."),
+        format!("{what}, so it accepts no writes and cannot lead: {detail}."),
         vec![Step::manual(format!(
             "On {node}, {remedy}. The server then continues by itself."
         ))],

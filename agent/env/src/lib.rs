@@ -33,7 +33,7 @@ pub use memory::{Keep, MemoryDisk};
 pub use net::{BoxStream, Datagrams, Listener, Net, RealNet, Stream, connect_to_host};
 pub use random::{OsRandom, Random, SeededRandom, bounded};
 pub use retrying_listener::RetryingListener;
-pub use shortage::Shortage;
+pub use shortage::{Shortage, ShortageError};
 pub use sockets::listen_tcp;
 pub use threads::{
     EventLoop, Pooled, RunState, RuntimeThread, ThreadId, ThreadState, Threads, ThreadsGuard,

@@ -59,24 +59,12 @@ impl Shortage {
         }
     }
 
-    /// The text of an error that this shortage caused, in the form in which it is reported and sent to other agents.
-    ///
-    /// For disk space it is the error alone, which is the only form that release 0.2.0 sends.
-    pub fn reason(self, error: &dyn fmt::Display) -> String {
-        match self {
-            Self::DiskSpace => error.to_string(),
-            other => format!("{other}: {error}"),
+    /// This shortage as the cause of an error.
+    pub fn caused(self, error: &dyn fmt::Display) -> ShortageError {
+        ShortageError {
+            shortage: self,
+            detail: error.to_string(),
         }
-    }
-
-    /// Splits a [`Shortage::reason`] into the shortage and the text of the error.
-    pub fn parse_reason(reason: &str) -> (Self, &str) {
-        let split = |shortage: Self| {
-            let rest = reason.strip_prefix(shortage.text())?;
-            Some((shortage, rest.strip_prefix(": ")?))
-        };
-        let found = Self::ALL.into_iter().find_map(split);
-        found.unwrap_or((Self::DiskSpace, reason))
     }
 
     /// What to do about it, as a sentence without a capital letter and a full stop.
@@ -104,6 +92,37 @@ impl Shortage {
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.text())
+    }
+}
+
+/// An operation that has to wait until a shortage ends.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShortageError {
+    /// What has run out.
+    pub shortage: Shortage,
+    /// The operation and its error.
+    pub detail: String,
+}
+
+impl ShortageError {
+    /// Reads the text in which another agent has sent it.
+    pub fn from_wire(text: &str) -> Self {
+        let split = |shortage: Shortage| {
+            let rest = text.strip_prefix(shortage.text())?;
+            Some(shortage.caused(&rest.strip_prefix(": ")?))
+        };
+        let found = Shortage::ALL.into_iter().find_map(split);
+        found.unwrap_or_else(|| Shortage::DiskSpace.caused(&text))
+    }
+}
+
+/// Also the form on the wire. For disk space it is the detail alone, which is the only form that release 0.2.0 sends.
+impl fmt::Display for ShortageError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.shortage {
+            Shortage::DiskSpace => f.write_str(&self.detail),
+            other => write!(f, "{other}: {}", self.detail),
+        }
     }
 }
 
@@ -152,11 +171,10 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_keeps_its_shortage() {
+    fn an_error_keeps_its_shortage_on_the_wire() {
         for shortage in Shortage::ALL {
-            let reason = shortage.reason(&"cannot write x: no");
-            let parsed = Shortage::parse_reason(&reason);
-            assert_eq!(parsed, (shortage, "cannot write x: no"));
+            let error = shortage.caused(&"cannot write x: no");
+            assert_eq!(ShortageError::from_wire(&error.to_string()), error);
         }
     }
 }

@@ -349,7 +349,7 @@ impl Consensus {
     /// Refuses proposals while the disk is full.
     fn check_disk_space(&self) -> Result<(), Error> {
         match self.disk_space.borrow().lacking() {
-            Some(why) => Err(Error::NoRoom(why.to_owned())),
+            Some(why) => Err(Error::NoRoom(why.to_string())),
             None => Ok(()),
         }
     }

@@ -155,7 +155,7 @@ fn each_problem_has_a_remedy() {
         (|c| c.without_leader(), Critical, "an election is under way, with 3 of 3 voters alive.", "Wait a few seconds"),
         (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Left); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`agent join 127.0.0.3:8301`"),
         (|c| { c.without_leader(); c.servers.clear(); c.observed.members.clear(); }, Critical, "this agent knows no server", "`agent join`"),
-        (|c| c.observed.disk_full = Some("4096 bytes left".to_owned()), Critical, "s1 is full, so it accepts no writes and cannot lead: 4096 bytes left.", "free up disk space"),
+        (|c| c.observed.shortage = Some(Shortage::DiskSpace.caused(&"4096 bytes left")), Critical, "s1 is full, so it accepts no writes and cannot lead: 4096 bytes left.", "free up disk space"),
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)), Critical, "It was found.", "Do this."),
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::ForeignCluster)), Warning, "It was found.", "Do this."),
         (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle { what: "s4 is blocked.".to_owned(), remedy: "Open it.", kind: ObstacleKind::Local }); }, Critical, "on s1. s4 is blocked.", "Open it."),

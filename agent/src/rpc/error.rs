@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use agent_env::Shortage;
+use agent_env::{Shortage, ShortageError};
 
 /// Why a request to the cluster failed. Append only: the variant's number is its wire form.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -68,8 +68,9 @@ impl Error {
 }
 
 fn no_room(reason: &str) -> String {
-    match Shortage::parse_reason(reason) {
-        (Shortage::DiskSpace, why) => format!("no room on the leader's disk: {why}"),
-        (shortage, why) => format!("the leader is {shortage}: {why}"),
+    let ShortageError { shortage, detail } = ShortageError::from_wire(reason);
+    match shortage {
+        Shortage::DiskSpace => format!("no room on the leader's disk: {detail}"),
+        _ => format!("the leader is {shortage}: {detail}"),
     }
 }

@@ -304,7 +304,7 @@ impl Preparation {
             let result = self.attempt();
             let lacking = result.as_ref().err().and_then(|error| {
                 let why = format!("cannot write {}: {error}", self.temporary.display());
-                Some(shortage::of_temporary_file(error)?.reason(&why))
+                Some(shortage::of_temporary_file(error)?.caused(&why))
             });
             if lacking.is_none() {
                 self.space.set_next(None);

@@ -12,21 +12,21 @@ use tokio::sync::watch;
 
 use super::error::Error;
 use crate::shortage;
-use agent_env::Shortage;
+use agent_env::{Shortage, ShortageError};
 
 /// Whether the disk has space for the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DiskSpace {
     /// Why the next segment cannot be allocated.
-    next: Option<Arc<str>>,
+    next: Option<ShortageError>,
     /// Why the current segment cannot be written.
-    current: Option<Arc<str>>,
+    current: Option<ShortageError>,
 }
 
 impl DiskSpace {
-    /// Why the log should be given no more entries; `None` while there is space. It is a [`Shortage::reason`].
-    pub fn lacking(&self) -> Option<&str> {
-        self.current.as_deref().or(self.next.as_deref())
+    /// Why the log should be given no more entries; `None` while there is space.
+    pub fn lacking(&self) -> Option<&ShortageError> {
+        self.current.as_ref().or(self.next.as_ref())
     }
 
     /// Whether even accepted records, votes included, wait for space. None of them has been acknowledged.
@@ -49,12 +49,12 @@ impl SpaceReporter {
     }
 
     /// Reports why the next segment could not be allocated; `None` if it was.
-    pub(super) fn set_next(&self, why: Option<String>) {
+    pub(super) fn set_next(&self, why: Option<ShortageError>) {
         self.set(|space| &mut space.next, why);
     }
 
     /// Reports why accepted records could not be written; `None` if they were.
-    pub(super) fn set_current(&self, why: Option<String>) {
+    pub(super) fn set_current(&self, why: Option<ShortageError>) {
         self.set(|space| &mut space.current, why);
     }
 
@@ -63,14 +63,18 @@ impl SpaceReporter {
         self.0.borrow().lacking().is_some()
     }
 
-    fn set(&self, part: impl Fn(&mut DiskSpace) -> &mut Option<Arc<str>>, why: Option<String>) {
+    fn set(
+        &self,
+        part: impl Fn(&mut DiskSpace) -> &mut Option<ShortageError>,
+        why: Option<ShortageError>,
+    ) {
         self.0.send_if_modified(|space| {
             let part = part(space);
             // Keeps the first reason: the offset in the message differs for each attempt.
-            let shortage = |why: Option<&str>| why.map(|why| Shortage::parse_reason(why).0);
-            let changed = shortage(part.as_deref()) != shortage(why.as_deref());
+            let shortage = |why: &Option<ShortageError>| why.as_ref().map(|why| why.shortage);
+            let changed = shortage(part) != shortage(&why);
             if changed {
-                *part = why.map(Arc::from);
+                *part = why;
             }
             changed
         });

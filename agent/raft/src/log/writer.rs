@@ -195,7 +195,7 @@ impl Writer {
         self.blocked = true;
         self.shared
             .space()
-            .set_current(Some(shortage.reason(error)));
+            .set_current(Some(shortage.caused(error)));
         if self.disk.wants_threads() {
             std::thread::sleep(RETRY_INTERVAL);
         } else {

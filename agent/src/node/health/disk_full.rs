@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::node::{Error, Node, Server};
 use crate::rpc::{Request, Response};
-use agent_env::Shortage;
+use agent_env::{Shortage, ShortageError};
 use agent_raft::{RaftId, Status};
 
 /// Time between two attempts to transfer leadership.
@@ -27,14 +27,13 @@ impl Node {
         };
         let mut room = server.consensus.disk_space();
         loop {
-            let lacking = room.borrow_and_update().lacking().map(str::to_owned);
+            let lacking = room.borrow_and_update().lacking().cloned();
             let changed = match lacking {
                 None => room.changed().await,
-                Some(why) => {
-                    let (shortage, why) = Shortage::parse_reason(&why);
+                Some(ShortageError { shortage, detail }) => {
                     tracing::error!(
                         target: "raft",
-                        "{shortage}: this server rejects writes and cannot be the leader until this is resolved: {why}; {}",
+                        "{shortage}: this server rejects writes and cannot be the leader until this is resolved: {detail}; {}",
                         shortage.remedy()
                     );
                     let filled = room.wait_for(|room| room.lacking().is_none());
@@ -101,11 +100,12 @@ impl Node {
 pub(in crate::node) fn info(server: &Server) -> BTreeMap<String, String> {
     let room = server.consensus.disk_space();
     let room = room.borrow();
-    let lacking = room.lacking().unwrap_or_default();
-    let is_disk = |why| Shortage::parse_reason(why).0 == Shortage::DiskSpace;
-    let is_full = room.lacking().is_some_and(is_disk);
+    let reason = room.lacking().map(ToString::to_string);
+    let is_full = room
+        .lacking()
+        .is_some_and(|why| why.shortage == Shortage::DiskSpace);
     BTreeMap::from([
         ("disk_full".to_owned(), is_full.to_string()),
-        ("disk_full_reason".to_owned(), lacking.to_owned()),
+        ("disk_full_reason".to_owned(), reason.unwrap_or_default()),
     ])
 }

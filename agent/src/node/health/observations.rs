@@ -54,8 +54,8 @@ pub struct ClusterObservations {
     pub certificates: Vec<CertificateFile>,
     /// Validity period of this agent's certificate from `auto_encrypt`.
     pub automatic_certificate: Option<Validity>,
-    /// Why this server has no room on its disk, if it has none.
-    pub disk_full: Option<String>,
+    /// Why this server's log cannot grow, if it cannot.
+    pub shortage: Option<agent_env::ShortageError>,
     /// The call that this agent's disk does not complete, if it is stalled.
     pub disk_stall: Option<PendingCall>,
     /// What this agent's watchdog has found stuck.
@@ -132,7 +132,7 @@ impl Node {
             observations.automatic_certificate = tls.automatic_certificate();
             if let Some(server) = &node.inner.server {
                 let space = server.consensus.disk_space();
-                observations.disk_full = space.borrow().lacking().map(str::to_owned);
+                observations.shortage = space.borrow().lacking().cloned();
             }
         }
         Ok(observations)

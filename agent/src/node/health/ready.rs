@@ -37,8 +37,7 @@ pub(in crate::node) fn not_ready(node: &Node) -> Option<String> {
 
 fn server_not_ready(server: &Server) -> Option<String> {
     if let Some(why) = server.consensus.disk_space().borrow().lacking() {
-        let (shortage, why) = agent_env::Shortage::parse_reason(why);
-        return Some(format!("{shortage}: {why}"));
+        return Some(format!("{}: {}", why.shortage, why.detail));
     }
     let status = server.consensus.status();
     // First, because it is the cause of what follows.

@@ -127,7 +127,7 @@ impl Node {
             ))),
             Request::HasRoom => at_once(match server.consensus.disk_space().borrow().lacking() {
                 None => Ok(Answer::Done),
-                Some(why) => Err(Error::NoRoom(why.to_owned())),
+                Some(why) => Err(Error::NoRoom(why.to_string())),
             }),
             Request::Promise(promise) => {
                 Box::pin(async move { Response(self.promise(server, &promise).await) })

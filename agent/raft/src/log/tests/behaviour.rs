@@ -192,7 +192,7 @@ fn appends_wait_on_a_full_disk_until_there_is_space() {
             }
             acknowledged += 1;
         };
-        let why = disk_space.borrow().lacking().map(str::to_owned).unwrap();
+        let why = disk_space.borrow().lacking().unwrap().to_string();
         let message = "cannot create log segment /data/raft/wal/0000000004.wal: ";
         assert!(why.starts_with(message), "{why}");
         // The vote waits too: records become durable in the order of the calls.

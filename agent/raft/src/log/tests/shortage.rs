@@ -41,8 +41,7 @@ async fn a_new_segment_waits_for_descriptors_and_inodes() {
         let early = tokio::time::timeout(Duration::from_secs(60), &mut durable).await;
         assert!(early.is_err(), "{operation}: {early:?}");
         let space = store.disk_space().borrow().clone();
-        let (reported, _) = Shortage::parse_reason(space.lacking().unwrap());
-        assert_eq!(reported, shortage, "{operation}");
+        assert_eq!(space.lacking().unwrap().shortage, shortage, "{operation}");
         assert_eq!(store.spares().is_empty(), !has_spares, "{operation}");
 
         disk.recover();
