@@ -13,4 +13,5 @@ use bucket::Bucket;
 use names::operation_name;
 use operations::Kind;
 pub(super) use operations::Operation;
+pub(super) use rate_limit_entries::follow_rate_limit_entries;
 pub(crate) use reply_memory::{ReplyMemory, ReplyShare};

@@ -34,7 +34,7 @@ pub(super) mod snapshot;
 mod stale;
 
 pub use cache::CacheControl;
-pub(super) use cut_off::LeaderlessSince;
+pub(super) use cut_off::{LeaderlessSince, watch_leader_contact};
 pub(super) use forwarded::ForwardedReads;
 pub(super) use read_index::ReadIndexes;
 

@@ -12,11 +12,22 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::datacenters::replication::Replicated;
-use super::datacenters::wan::{WAN_JOIN_PORT, Wan};
+use super::datacenters::replication::{Replicated, replicate_from_primary};
+use super::datacenters::wan::{WAN_JOIN_PORT, Wan, flood_join};
+use super::events::user_events::follow_user_events;
+use super::health::alarms::watch_alarms;
+use super::health::disk_full::watch_disk;
+use super::health::leadership::watch_leadership;
+use super::health::state_check::check_states;
+use super::limits::follow_rate_limit_entries;
+use super::membership::affiliation::{offer_summary, publish_cluster};
+use super::membership::coordinate::send_coordinate;
 use super::membership::formation::Formation;
+use super::membership::server_addresses::{follow_remote_servers, follow_servers};
 use super::membership::versions;
-use super::route::listen;
+use super::route::{listen, watch_leader_contact};
+use super::security::certificates::certify::follow_mesh_roots;
+use super::security::certificates::own_certificate::{renew_own_certificate, warn_of_expiry};
 use super::{Inner, Node, Phase, Server};
 use crate::config::{AclReplication, Bootstrap, Config};
 use crate::formats::FEATURES;
@@ -206,12 +217,12 @@ pub(super) async fn start_speaking(
             (datacenter != own).then(|| datacenter.to_owned())
         });
     }
-    node.spawn_timer(node.clone().follow_servers(addresses));
+    node.spawn_timer(follow_servers(node.clone(), addresses));
     if let Some(wan) = &node.inner.wan {
-        node.spawn(node.clone().follow_remote_servers(wan.gossip.clone()));
+        node.spawn(follow_remote_servers(node.clone(), wan.gossip.clone()));
     }
     let user_events = node.inner.gossip.user_events();
-    node.spawn(node.clone().follow_user_events(user_events));
+    node.spawn(follow_user_events(node.clone(), user_events));
     let (join_attempted, join_watch) = watch::channel(false);
     if let (Some(server), Some(listener)) = (&node.inner.server, listener) {
         node.start_server(server, listener, join_watch);
@@ -219,39 +230,33 @@ pub(super) async fn start_speaking(
     node.spawn(node.clone().join_at_start(join_attempted));
     if node.inner.wan.is_some() {
         node.spawn(node.clone().join_wan_at_start());
-        node.spawn(node.clone().flood_join());
+        node.spawn(flood_join(node.clone()));
     }
+    let replicate = |what| {
+        node.spawn(replicate_from_primary(
+            node.clone().without_rate_limits(),
+            what,
+        ))
+    };
     if node.is_server() && node.config().is_secondary() {
-        node.spawn(
-            node.clone()
-                .without_rate_limits()
-                .replicate_from_primary(Replicated::ConfigEntries),
-        );
+        replicate(Replicated::ConfigEntries);
         if node.config().connect.enabled {
-            node.spawn(
-                node.clone()
-                    .without_rate_limits()
-                    .replicate_from_primary(Replicated::CertificateAuthority),
-            );
+            replicate(Replicated::CertificateAuthority);
         }
     }
     if node.is_server() && node.config().acl_replication() != AclReplication::None {
-        node.spawn(
-            node.clone()
-                .without_rate_limits()
-                .replicate_from_primary(Replicated::Acl),
-        );
+        replicate(Replicated::Acl);
     }
-    node.spawn(node.clone().warn_of_expiry());
-    node.spawn(node.clone().watch_alarms());
+    node.spawn(warn_of_expiry(node.clone()));
+    node.spawn(watch_alarms(node.clone()));
     if node.config().auto_encrypt.tls {
-        node.spawn(node.clone().without_rate_limits().renew_own_certificate());
+        node.spawn(renew_own_certificate(node.clone().without_rate_limits()));
     }
     if node.config().auto_encrypt.allow_tls {
-        node.spawn(node.clone().follow_mesh_roots());
+        node.spawn(follow_mesh_roots(node.clone()));
     }
     if !node.config().disable_coordinates {
-        node.spawn(node.clone().send_coordinate());
+        node.spawn(send_coordinate(node.clone()));
     }
     node.local().start(Arc::new(node.clone()));
     Ok(node)
@@ -279,10 +284,10 @@ impl Node {
             Handle::current(),
         );
         self.abort_on_shutdown(self.inner.raft_runtime.spawn(serve));
-        self.offer_summary(server);
-        self.spawn(self.clone().publish_cluster());
-        self.spawn(self.clone().watch_leadership());
-        self.spawn(self.clone().watch_leader_contact());
+        offer_summary(self, server);
+        self.spawn(publish_cluster(self.clone()));
+        self.spawn(watch_leadership(self.clone()));
+        self.spawn(watch_leader_contact(self.clone()));
         let (mut join, consensus) = (join_attempted.clone(), server.consensus.clone());
         self.spawn(async move {
             if join.wait_for(|attempted| *attempted).await.is_ok() {
@@ -318,9 +323,9 @@ impl Node {
             timings: server.timings.clone(),
         };
         self.spawn_timer(duties.run());
-        self.spawn(self.clone().watch_disk());
-        self.spawn(self.clone().check_states());
-        self.spawn(self.clone().follow_rate_limit_entries());
+        self.spawn(watch_disk(self.clone()));
+        self.spawn(check_states(self.clone()));
+        self.spawn(follow_rate_limit_entries(self.clone()));
         let (node, consensus) = (self.clone(), server.consensus.clone());
         self.spawn(async move {
             let why = consensus.failure().await;

@@ -10,6 +10,9 @@ use crate::node::{Error, Node, ReadOptions, Server};
 mod acl;
 mod authority;
 
+use acl::copy_acl;
+use authority::follow_primary_ca;
+
 use agent_env::{Backoff, Random};
 use agent_state::{Answer, Command, ConfigEntry, ConfigEntryCommand, Outcome, Query};
 
@@ -138,102 +141,100 @@ struct Position {
     until_ms: u64,
 }
 
-impl Node {
-    /// Replicates one kind of data whenever it changes, while this server is the leader.
-    pub(in crate::node) async fn replicate_from_primary(self, what: Replicated) {
-        let Some(server) = &self.inner.server else {
-            return;
-        };
-        let datacenter = &self.inner.config.primary_datacenter;
-        let (mut position, mut last_error) = (Position::default(), String::new());
-        let mut pauses = RetryPauses::new();
-        loop {
-            if !server.leads() {
-                position = Position::default();
-                let leads = |status: &agent_raft::Status| status.is_leader().then_some(());
-                server.consensus.wait_until(leads).await;
-            }
-            // The replication token may have changed.
-            let primary = self.with_replication_token().for_datacenter(datacenter);
-            let of_index = |index| Position { index, until_ms: 0 };
-            let result = match what {
-                Replicated::ConfigEntries => {
-                    let copied = self.copy_entries(server, &primary, position.index).await;
-                    copied.map(of_index)
-                }
-                Replicated::Acl => {
-                    let copied = self.copy_acl(server, &primary, position.index).await;
-                    copied.map(of_index)
-                }
-                Replicated::CertificateAuthority => {
-                    self.follow_primary_ca(server, &primary, position).await
-                }
-            };
-            match result {
-                Ok(now) => {
-                    // A lower index means that the primary is another cluster now, or was restored.
-                    position = match now.index < position.index {
-                        true => Position::default(),
-                        false => now,
-                    };
-                    pauses = RetryPauses::new();
-                    if !std::mem::take(&mut last_error).is_empty() {
-                        what.log_resumed(datacenter);
-                    }
-                }
-                Err(error) => {
-                    let why = error.to_string();
-                    if why != last_error {
-                        what.log_failure(datacenter, &error);
-                        last_error = why;
-                    }
-                    position = Position::default();
-                    let pause = pauses.after(&error, &*self.inner.env.random);
-                    tokio::time::sleep(pause).await;
-                }
-            }
-        }
-    }
-
-    /// Waits for a change after `last_index`, replicates it, and returns the new index.
-    async fn copy_entries(
-        &self,
-        server: &Server,
-        primary: &Node,
-        last_index: u64,
-    ) -> Result<u64, Error> {
-        let query = || Query::Entries {
-            kind: String::new(),
-        };
-        // Read from the leader: a server that has just started has no entries yet, and all local ones would be removed.
-        let options = ReadOptions {
-            min_index: last_index,
-            wait: if last_index == 0 {
-                Duration::ZERO
-            } else {
-                WAIT_MAX
-            },
-            ..ReadOptions::default()
-        };
-        let reply = primary.read(query(), options).await?;
-        let Answer::Entries(wanted) = reply.answer else {
-            return Err(Error::Unknown);
-        };
+/// Replicates one kind of data whenever it changes, while this server is the leader.
+pub(in crate::node) async fn replicate_from_primary(node: Node, what: Replicated) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    let datacenter = &node.inner.config.primary_datacenter;
+    let (mut position, mut last_error) = (Position::default(), String::new());
+    let mut pauses = RetryPauses::new();
+    loop {
         if !server.leads() {
-            return Err(Error::NoLeader);
+            position = Position::default();
+            let leads = |status: &agent_raft::Status| status.is_leader().then_some(());
+            server.consensus.wait_until(leads).await;
         }
-        let Answer::Entries(own) = server.shared.load().query(&query()) else {
-            return Err(Error::Unknown);
-        };
-        let steps = steps(&wanted, &own).into_iter().map(|step| {
-            if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
-                tracing::info!(target: "consul", "removing a config entry that the primary datacenter does not have: kind={kind} name={name}");
+        // The replication token may have changed.
+        let primary = node.with_replication_token().for_datacenter(datacenter);
+        let of_index = |index| Position { index, until_ms: 0 };
+        let result = match what {
+            Replicated::ConfigEntries => {
+                let copied = copy_entries(&node, server, &primary, position.index).await;
+                copied.map(of_index)
             }
-            Command::Entry(step)
-        });
-        apply_all(steps, |command| self.propose(command)).await?;
-        Ok(reply.index)
+            Replicated::Acl => {
+                let copied = copy_acl(&node, server, &primary, position.index).await;
+                copied.map(of_index)
+            }
+            Replicated::CertificateAuthority => {
+                follow_primary_ca(&node, server, &primary, position).await
+            }
+        };
+        match result {
+            Ok(now) => {
+                // A lower index means that the primary is another cluster now, or was restored.
+                position = match now.index < position.index {
+                    true => Position::default(),
+                    false => now,
+                };
+                pauses = RetryPauses::new();
+                if !std::mem::take(&mut last_error).is_empty() {
+                    what.log_resumed(datacenter);
+                }
+            }
+            Err(error) => {
+                let why = error.to_string();
+                if why != last_error {
+                    what.log_failure(datacenter, &error);
+                    last_error = why;
+                }
+                position = Position::default();
+                let pause = pauses.after(&error, &*node.inner.env.random);
+                tokio::time::sleep(pause).await;
+            }
+        }
     }
+}
+
+/// Waits for a change after `last_index`, replicates it, and returns the new index.
+async fn copy_entries(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    last_index: u64,
+) -> Result<u64, Error> {
+    let query = || Query::Entries {
+        kind: String::new(),
+    };
+    // Read from the leader: a server that has just started has no entries yet, and all local ones would be removed.
+    let options = ReadOptions {
+        min_index: last_index,
+        wait: if last_index == 0 {
+            Duration::ZERO
+        } else {
+            WAIT_MAX
+        },
+        ..ReadOptions::default()
+    };
+    let reply = primary.read(query(), options).await?;
+    let Answer::Entries(wanted) = reply.answer else {
+        return Err(Error::Unknown);
+    };
+    if !server.leads() {
+        return Err(Error::NoLeader);
+    }
+    let Answer::Entries(own) = server.shared.load().query(&query()) else {
+        return Err(Error::Unknown);
+    };
+    let steps = steps(&wanted, &own).into_iter().map(|step| {
+        if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
+            tracing::info!(target: "consul", "removing a config entry that the primary datacenter does not have: kind={kind} name={name}");
+        }
+        Command::Entry(step)
+    });
+    apply_all(steps, |command| node.propose(command)).await?;
+    Ok(reply.index)
 }
 
 #[cfg(test)]

@@ -201,39 +201,36 @@ impl Node {
             .as_ref()
             .map_or(1, |wan| wan.routing_table().len())
     }
+}
 
-    /// Joins the servers of this datacenter to the WAN pool when one appears that is not in it (Consul's flood join).
-    pub(in crate::node) async fn flood_join(self) {
-        let Some(wan) = &self.inner.wan else {
-            return;
-        };
-        let (mut lan_changes, mut wan_changes) = (self.inner.gossip.watch(), wan.gossip.watch());
-        let mut tried: Vec<(String, SocketAddr)> = Vec::new();
-        loop {
-            lan_changes.mark_unchanged();
-            wan_changes.mark_unchanged();
-            let lan = self.members();
-            let missing = routing_table::missing_from_wan(
-                &lan,
-                &wan.gossip.members(),
-                &self.config().datacenter,
-            );
-            let fresh = missing.iter().filter(|one| !tried.contains(one));
-            // Together, so that one that does not answer does not delay the others.
-            let attempts = fresh.map(|(name, address)| async move {
-                if let Err(error) = wan.gossip.join(&address.to_string(), address.port()).await {
-                    // Debug level: the port may be blocked on purpose.
-                    tracing::debug!(target: "consul", "Failed to flood-join server at address: server={name} address={address} error={error}");
-                }
-            });
-            join_all(attempts).await;
-            // Servers that cannot be joined are tried again after the interval, not whenever another member changes.
-            tried = missing;
-            tokio::select! {
-                Ok(()) = lan_changes.changed() => {}
-                Ok(()) = wan_changes.changed() => {}
-                () = tokio::time::sleep(FLOOD_INTERVAL) => tried.clear(),
+/// Joins the servers of this datacenter to the WAN pool when one appears that is not in it (Consul's flood join).
+pub(in crate::node) async fn flood_join(node: Node) {
+    let Some(wan) = &node.inner.wan else {
+        return;
+    };
+    let (mut lan_changes, mut wan_changes) = (node.inner.gossip.watch(), wan.gossip.watch());
+    let mut tried: Vec<(String, SocketAddr)> = Vec::new();
+    loop {
+        lan_changes.mark_unchanged();
+        wan_changes.mark_unchanged();
+        let lan = node.members();
+        let missing =
+            routing_table::missing_from_wan(&lan, &wan.gossip.members(), &node.config().datacenter);
+        let fresh = missing.iter().filter(|one| !tried.contains(one));
+        // Together, so that one that does not answer does not delay the others.
+        let attempts = fresh.map(|(name, address)| async move {
+            if let Err(error) = wan.gossip.join(&address.to_string(), address.port()).await {
+                // Debug level: the port may be blocked on purpose.
+                tracing::debug!(target: "consul", "Failed to flood-join server at address: server={name} address={address} error={error}");
             }
+        });
+        join_all(attempts).await;
+        // Servers that cannot be joined are tried again after the interval, not whenever another member changes.
+        tried = missing;
+        tokio::select! {
+            Ok(()) = lan_changes.changed() => {}
+            Ok(()) = wan_changes.changed() => {}
+            () = tokio::time::sleep(FLOOD_INTERVAL) => tried.clear(),
         }
     }
 }

@@ -127,47 +127,45 @@ enum JobError {
     Script(std::io::Error),
 }
 
-impl Node {
-    /// Runs the job of an event, and logs its failure.
-    pub(in crate::node) async fn run_remote_exec(self, event: Arc<UserEvent>) {
-        let id = event.id;
-        tracing::info!(target: "agent", "received remote exec event: id={id}");
-        if let Err(error) = self.run_job(&event).await {
-            tracing::error!(target: "agent", "remote exec failed: id={id} error={error}");
-        }
+/// Runs the job of an event, and logs its failure.
+pub(in crate::node) async fn run_remote_exec(node: Node, event: Arc<UserEvent>) {
+    let id = event.id;
+    tracing::info!(target: "agent", "received remote exec event: id={id}");
+    if let Err(error) = run_job(&node, &event).await {
+        tracing::error!(target: "agent", "remote exec failed: id={id} error={error}");
     }
+}
 
-    async fn run_job(&self, event: &UserEvent) -> Result<(), JobError> {
-        let payload: EventPayload =
-            serde_json::from_slice(&event.payload).map_err(JobError::Payload)?;
-        let folder = format!("{}/{}", payload.prefix, payload.session);
-        let spec = self.read_job(&payload, &folder).await?;
-        let job = JobRun {
-            node: self,
-            session: payload.session,
-            folder: format!("{folder}/{}", self.inner.config.node_name),
-        };
-        job.write(ACK, Bytes::new()).await?;
-        let script = match spec.script.is_empty() {
-            true => None,
-            false => Some(write_script(&spec.script).map_err(JobError::Script)?),
-        };
-        let code = job.run(&spec, script.as_ref()).await?;
-        tracing::debug!(target: "agent", "remote exec finished: id={} exit_code={code}", event.id);
-        job.write(EXIT, Bytes::from(code.to_string())).await
-    }
+async fn run_job(node: &Node, event: &UserEvent) -> Result<(), JobError> {
+    let payload: EventPayload =
+        serde_json::from_slice(&event.payload).map_err(JobError::Payload)?;
+    let folder = format!("{}/{}", payload.prefix, payload.session);
+    let spec = read_job(node, &payload, &folder).await?;
+    let job = JobRun {
+        node,
+        session: payload.session,
+        folder: format!("{folder}/{}", node.inner.config.node_name),
+    };
+    job.write(ACK, Bytes::new()).await?;
+    let script = match spec.script.is_empty() {
+        true => None,
+        false => Some(write_script(&spec.script).map_err(JobError::Script)?),
+    };
+    let code = job.run(&spec, script.as_ref()).await?;
+    tracing::debug!(target: "agent", "remote exec finished: id={} exit_code={code}", event.id);
+    job.write(EXIT, Bytes::from(code.to_string())).await
+}
 
-    /// Reads the job. Its key must be locked by the job's session, which proves that the sender may write it.
-    async fn read_job(&self, payload: &EventPayload, folder: &str) -> Result<Spec, JobError> {
-        let key = format!("{folder}/{JOB}");
-        let query = Query::KvGet { key: key.clone() };
-        let reply = self.read(query, ReadOptions::default()).await?;
-        match reply.answer {
-            Answer::Kv(Some(entry)) if entry.meta().session == Some(payload.session) => {
-                serde_json::from_slice(entry.value()).map_err(JobError::Job)
-            }
-            _ => Err(JobError::NoJob(key)),
+/// Reads the job. Its key must be locked by the job's session, which proves that the sender may write it.
+async fn read_job(node: &Node, payload: &EventPayload, folder: &str) -> Result<Spec, JobError> {
+    let key = format!("{folder}/{JOB}");
+    let query = Query::KvGet { key: key.clone() };
+    let reply = node.read(query, ReadOptions::default()).await?;
+    match reply.answer {
+        Answer::Kv(Some(entry)) if entry.meta().session == Some(payload.session) => {
+            serde_json::from_slice(entry.value()).map_err(JobError::Job)
         }
+        _ => Err(JobError::NoJob(key)),
     }
 }
 

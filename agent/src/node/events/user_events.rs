@@ -47,38 +47,44 @@ impl Node {
     pub fn events(&self) -> &Events {
         &self.inner.events
     }
+}
 
-    /// Stores the events that are addressed to this agent, and runs remote exec jobs, until gossip ends.
-    pub(in crate::node) async fn follow_user_events(self, mut received: Receiver<Arc<UserEvent>>) {
-        // Remote exec jobs are aborted with this task.
-        let mut jobs = JoinSet::new();
-        loop {
-            while jobs.try_join_next().is_some() {}
-            match received.recv().await {
-                Ok(event) if event.name == remote_exec::EVENT && self.is_recipient(&event) => {
-                    if self.inner.config.disable_remote_exec {
-                        tracing::info!(target: "agent", "ignoring remote exec event, disabled.: event_name={} event_id={}", event.name, event.id);
-                    } else if jobs.len() >= remote_exec::JOBS_MAX {
-                        tracing::warn!(target: "agent", "ignoring remote exec event, too many are running already: event_id={}", event.id);
-                    } else {
-                        jobs.spawn(self.with_agent_token().run_remote_exec(event));
-                    }
+/// Stores the events that are addressed to this agent, and runs remote exec jobs, until gossip ends.
+pub(in crate::node) async fn follow_user_events(
+    node: Node,
+    mut received: Receiver<Arc<UserEvent>>,
+) {
+    // Remote exec jobs are aborted with this task.
+    let mut jobs = JoinSet::new();
+    loop {
+        while jobs.try_join_next().is_some() {}
+        match received.recv().await {
+            Ok(event) if event.name == remote_exec::EVENT && is_recipient(&node, &event) => {
+                if node.inner.config.disable_remote_exec {
+                    tracing::info!(target: "agent", "ignoring remote exec event, disabled.: event_name={} event_id={}", event.name, event.id);
+                } else if jobs.len() >= remote_exec::JOBS_MAX {
+                    tracing::warn!(target: "agent", "ignoring remote exec event, too many are running already: event_id={}", event.id);
+                } else {
+                    jobs.spawn(super::remote_exec::run_remote_exec(
+                        node.with_agent_token(),
+                        event,
+                    ));
                 }
-                Ok(event) if self.is_recipient(&event) => self.inner.events.push(event),
-                Ok(_) => {}
-                Err(RecvError::Lagged(lost)) => {
-                    tracing::warn!(target: "agent", "user events were lost because they were not read fast enough: lost={lost}");
-                }
-                Err(RecvError::Closed) => return,
             }
+            Ok(event) if is_recipient(&node, &event) => node.inner.events.push(event),
+            Ok(_) => {}
+            Err(RecvError::Lagged(lost)) => {
+                tracing::warn!(target: "agent", "user events were lost because they were not read fast enough: lost={lost}");
+            }
+            Err(RecvError::Closed) => return,
         }
     }
+}
 
-    fn is_recipient(&self, event: &UserEvent) -> bool {
-        let services = self.local().services();
-        let own = services
-            .iter()
-            .map(|(id, own)| (id.as_str(), &*own.row.tags));
-        Filters::of(event).matches(&self.inner.config.node_name, own)
-    }
+fn is_recipient(node: &Node, event: &UserEvent) -> bool {
+    let services = node.local().services();
+    let own = services
+        .iter()
+        .map(|(id, own)| (id.as_str(), &*own.row.tags));
+    Filters::of(event).matches(&node.inner.config.node_name, own)
 }

@@ -83,25 +83,6 @@ impl Node {
         alarms
     }
 
-    /// Logs the alarms, and compares the history with that of copies.
-    pub(in crate::node) async fn watch_alarms(self) {
-        let mut logged: BTreeMap<String, Instant> = BTreeMap::new();
-        loop {
-            let alarms = self.alarms();
-            logged.retain(|key, at| {
-                at.elapsed() < REPEAT_INTERVAL && alarms.iter().any(|a| a.info_key() == *key)
-            });
-            for alarm in alarms {
-                logged.entry(alarm.info_key()).or_insert_with(|| {
-                    self.log_alarm(&alarm);
-                    Instant::now()
-                });
-            }
-            self.greet_copies().await;
-            sleep(CHECK_INTERVAL).await;
-        }
-    }
-
     /// Why other members have refused this node as a copy, if they have.
     pub(in crate::node) fn refusal_as_copy(&self) -> Option<Alarm> {
         let own = self.local_member();
@@ -119,26 +100,6 @@ impl Node {
             conflicts.append(&mut remote);
         }
         conflicts
-    }
-
-    async fn greet_copies(&self) {
-        let Some(server) = &self.inner.server else {
-            return;
-        };
-        let conflicts = self.inner.gossip.conflicts();
-        let copies = conflicts
-            .iter()
-            .filter(|found| found.alarm.kind == AlarmKind::DuplicateIdentity);
-        let copies = copies.filter_map(|copy| {
-            let id: RaftId = copy.tags.get("raft_id")?.parse().ok()?;
-            let port: u16 = copy.tags.get("port")?.parse().ok()?;
-            Some(
-                server
-                    .consensus
-                    .greet_copy(id, (copy.addr.ip(), port).into()),
-            )
-        });
-        join_all(copies).await;
     }
 
     fn divergence_alarm(&self, server: &Server, found: Divergence) -> Alarm {
@@ -181,34 +142,72 @@ impl Node {
             },
         }
     }
+}
 
-    fn log_alarm(&self, alarm: &Alarm) {
-        match alarm.kind {
-            AlarmKind::DuplicateIdentity => tracing::warn!(target: "consul", "{alarm}"),
-            AlarmKind::ForeignCluster => self.log_foreign(alarm),
-            // Whoever compares the states logs the result.
-            AlarmKind::StateMismatch => {}
-            AlarmKind::DivergedHistory => tracing::error!(target: "consul", "{alarm}"),
+/// Logs the alarms, and compares the history with that of copies.
+pub(in crate::node) async fn watch_alarms(node: Node) {
+    let mut logged: BTreeMap<String, Instant> = BTreeMap::new();
+    loop {
+        let alarms = node.alarms();
+        logged.retain(|key, at| {
+            at.elapsed() < REPEAT_INTERVAL && alarms.iter().any(|a| a.info_key() == *key)
+        });
+        for alarm in alarms {
+            logged.entry(alarm.info_key()).or_insert_with(|| {
+                log_alarm(&node, &alarm);
+                Instant::now()
+            });
         }
+        greet_copies(&node).await;
+        sleep(CHECK_INTERVAL).await;
     }
+}
 
-    /// Logs an agent of another cluster. For a server, the lines begin with the words that people and tools search for.
-    fn log_foreign(&self, alarm: &Alarm) {
-        let mut conflicts = self.inner.gossip.conflicts().into_iter();
-        let found =
-            conflicts.find(|found| found.alarm == *alarm && found.tags.contains_key(CLUSTER));
-        let Some(found) = found.filter(|_| self.is_server()) else {
-            return tracing::error!(target: "consul", "{alarm}");
-        };
-        let (config, name) = (self.config(), &alarm.node);
-        if found.tags.contains_key("bootstrap") && config.bootstrap == Bootstrap::Alone {
-            tracing::error!(
-                target: "consul",
-                "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer.: \
-                 node_to_add={name} other={}", config.node_name
-            );
-        }
-        let address = found.addr;
-        tracing::error!(target: "consul", "Member {name} ({address}) belongs to another cluster, not adding Raft peer. {alarm}");
+async fn greet_copies(node: &Node) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    let conflicts = node.inner.gossip.conflicts();
+    let copies = conflicts
+        .iter()
+        .filter(|found| found.alarm.kind == AlarmKind::DuplicateIdentity);
+    let copies = copies.filter_map(|copy| {
+        let id: RaftId = copy.tags.get("raft_id")?.parse().ok()?;
+        let port: u16 = copy.tags.get("port")?.parse().ok()?;
+        Some(
+            server
+                .consensus
+                .greet_copy(id, (copy.addr.ip(), port).into()),
+        )
+    });
+    join_all(copies).await;
+}
+
+fn log_alarm(node: &Node, alarm: &Alarm) {
+    match alarm.kind {
+        AlarmKind::DuplicateIdentity => tracing::warn!(target: "consul", "{alarm}"),
+        AlarmKind::ForeignCluster => log_foreign(node, alarm),
+        // Whoever compares the states logs the result.
+        AlarmKind::StateMismatch => {}
+        AlarmKind::DivergedHistory => tracing::error!(target: "consul", "{alarm}"),
     }
+}
+
+/// Logs an agent of another cluster. For a server, the lines begin with the words that people and tools search for.
+fn log_foreign(node: &Node, alarm: &Alarm) {
+    let mut conflicts = node.inner.gossip.conflicts().into_iter();
+    let found = conflicts.find(|found| found.alarm == *alarm && found.tags.contains_key(CLUSTER));
+    let Some(found) = found.filter(|_| node.is_server()) else {
+        return tracing::error!(target: "consul", "{alarm}");
+    };
+    let (config, name) = (node.config(), &alarm.node);
+    if found.tags.contains_key("bootstrap") && config.bootstrap == Bootstrap::Alone {
+        tracing::error!(
+            target: "consul",
+            "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer.: \
+             node_to_add={name} other={}", config.node_name
+        );
+    }
+    let address = found.addr;
+    tracing::error!(target: "consul", "Member {name} ({address}) belongs to another cluster, not adding Raft peer. {alarm}");
 }

@@ -140,74 +140,73 @@ impl Node {
         let (ineligible, blocked) = (consensus.ineligible(), consensus.blocked_servers());
         obstacle(&consensus.status(), &self.members(), ineligible, &blocked)
     }
+}
 
-    /// Runs for as long as the server does.
-    pub(in crate::node) async fn watch_leadership(self) {
-        let Some(server) = &self.inner.server else {
-            return;
-        };
-        let mut log_at = Instant::now() + LEADERLESS_TIME_MIN;
-        let mut had_leader = true;
-        loop {
-            sleep(CHECK_INTERVAL).await;
-            let has_leader = server.consensus.has_active_leader();
-            if has_leader && !had_leader {
-                let (node, threads) = (self.clone(), self.env().disk.wants_threads());
-                let _ = agent_raft::run_blocking(threads, move || node.withdraw_recovery()).await;
+/// Runs for as long as the server does.
+pub(in crate::node) async fn watch_leadership(node: Node) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    let mut log_at = Instant::now() + LEADERLESS_TIME_MIN;
+    let mut had_leader = true;
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let has_leader = server.consensus.has_active_leader();
+        if has_leader && !had_leader {
+            let (node, threads) = (node.clone(), node.env().disk.wants_threads());
+            let _ = agent_raft::run_blocking(threads, move || withdraw_recovery(&node)).await;
+        }
+        had_leader = has_leader;
+        let now = Instant::now();
+        match node.leadership_obstacle() {
+            None => log_at = now + LEADERLESS_TIME_MIN,
+            Some(Obstacle { what, remedy, .. }) if now >= log_at => {
+                tracing::warn!(target: "consul", "No cluster leader. {what} {remedy}");
+                log_at = now + REPEAT_INTERVAL;
             }
-            had_leader = has_leader;
-            let now = Instant::now();
-            match self.leadership_obstacle() {
-                None => log_at = now + LEADERLESS_TIME_MIN,
-                Some(Obstacle { what, remedy, .. }) if now >= log_at => {
-                    tracing::warn!(target: "consul", "No cluster leader. {what} {remedy}");
-                    log_at = now + REPEAT_INTERVAL;
-                }
-                Some(_) => {}
-            }
-            self.hand_over_if_unfit(server).await;
+            Some(_) => {}
+        }
+        hand_over_if_unfit(&node, server).await;
+    }
+}
+
+/// Voids a recovery that waits for the next start, which would then make a second cluster.
+fn withdraw_recovery(node: &Node) {
+    match agent_raft::recovery::withdraw_peers(node.env(), &node.config().data_dir.join("raft")) {
+        Ok(false) => {}
+        Ok(true) => {
+            tracing::warn!(target: "consul", "the quorum is back: raft/peers.json was renamed, and has no effect")
+        }
+        Err(error) => {
+            tracing::error!(target: "consul", "the quorum is back: delete raft/peers.json before the next start: {error}")
         }
     }
+}
 
-    /// Voids a recovery that waits for the next start, which would then make a second cluster.
-    fn withdraw_recovery(&self) {
-        match agent_raft::recovery::withdraw_peers(self.env(), &self.config().data_dir.join("raft"))
-        {
-            Ok(false) => {}
-            Ok(true) => {
-                tracing::warn!(target: "consul", "the quorum is back: raft/peers.json was renamed, and has no effect")
-            }
-            Err(error) => {
-                tracing::error!(target: "consul", "the quorum is back: delete raft/peers.json before the next start: {error}")
-            }
-        }
+async fn hand_over_if_unfit(node: &Node, server: &Server) {
+    let status = server.consensus.status();
+    let successors = status.successors();
+    let why = if status.stall.is_some_and(|stall| stall.stage == Stage::Sync) {
+        Stage::Sync.to_string()
+    } else if is_unreachable(&status, &server.consensus.blocked_servers()) {
+        let address = node.config().rpc_advertise();
+        format!("the other servers cannot connect to {address}: check the firewall")
+    } else {
+        return;
+    };
+    if successors.is_empty() {
+        return;
     }
-
-    async fn hand_over_if_unfit(&self, server: &Server) {
-        let status = server.consensus.status();
-        let successors = status.successors();
-        let why = if status.stall.is_some_and(|stall| stall.stage == Stage::Sync) {
-            Stage::Sync.to_string()
-        } else if is_unreachable(&status, &server.consensus.blocked_servers()) {
-            let address = self.config().rpc_advertise();
-            format!("the other servers cannot connect to {address}: check the firewall")
-        } else {
-            return;
-        };
-        if successors.is_empty() {
-            return;
+    let transfer = server
+        .consensus
+        .transfer_leader(&successors, TRANSFER_TIMEOUT);
+    match transfer.await {
+        Ok(to) => {
+            tracing::warn!(target: "consul", "transferred leadership, {why}: to={}", status.name_of(to));
         }
-        let transfer = server
-            .consensus
-            .transfer_leader(&successors, TRANSFER_TIMEOUT);
-        match transfer.await {
-            Ok(to) => {
-                tracing::warn!(target: "consul", "transferred leadership, {why}: to={}", status.name_of(to));
-            }
-            // While all disks stall, that is so at every check.
-            Err(error) => {
-                tracing::debug!(target: "consul", "failed to transfer leadership, {why}: {error}")
-            }
+        // While all disks stall, that is so at every check.
+        Err(error) => {
+            tracing::debug!(target: "consul", "failed to transfer leadership, {why}: {error}")
         }
     }
 }

@@ -20,6 +20,7 @@ use futures::future::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
+pub(in crate::node) use self::follow::check_states;
 use self::verdict::{Hashes, LastCheck};
 use crate::node::{Error, Node, Server};
 use crate::rpc::{

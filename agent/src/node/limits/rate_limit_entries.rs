@@ -6,36 +6,34 @@ use agent_state::entries::rate_limit::{KIND, NAME, RateLimit};
 use agent_state::entries::source_limit::{self, source_limits};
 use agent_state::{Answer, ConfigEntry, Query};
 
-impl Node {
-    /// Keeps this server's rate limits equal to the config entries.
-    pub(crate) async fn follow_rate_limit_entries(self) {
-        let Some(server) = &self.inner.server else {
-            return;
-        };
-        // Changes of entries of any kind wake this query.
-        let query = Query::Entries {
-            kind: source_limit::KIND.to_owned(),
-        };
-        let mut modified = 0;
-        loop {
-            let store = server.shared.load();
-            let index = store.index_of(&query);
-            let entry = store.entry(KIND, NAME);
-            let limit = entry.and_then(RateLimit::with_priority);
-            let modify_index = entry.map_or(0, |entry| entry.modify_index);
-            if std::mem::replace(&mut modified, modify_index) != modify_index {
-                log(entry, limit.as_ref());
-            }
-            let by_source = match (&limit, store.query(&query)) {
-                (None, Answer::Entries(found)) => source_limits(&found),
-                // The limits of `rate-limit` replace all others.
-                _ => Vec::new(),
-            };
-            drop(store);
-            self.inner.rates.set_source_limits(by_source);
-            self.inner.rates.set_entry(limit);
-            server.shared.changed_uncounted(&query, index).await;
+/// Keeps this server's rate limits equal to the config entries.
+pub(in crate::node) async fn follow_rate_limit_entries(node: Node) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    // Changes of entries of any kind wake this query.
+    let query = Query::Entries {
+        kind: source_limit::KIND.to_owned(),
+    };
+    let mut modified = 0;
+    loop {
+        let store = server.shared.load();
+        let index = store.index_of(&query);
+        let entry = store.entry(KIND, NAME);
+        let limit = entry.and_then(RateLimit::with_priority);
+        let modify_index = entry.map_or(0, |entry| entry.modify_index);
+        if std::mem::replace(&mut modified, modify_index) != modify_index {
+            log(entry, limit.as_ref());
         }
+        let by_source = match (&limit, store.query(&query)) {
+            (None, Answer::Entries(found)) => source_limits(&found),
+            // The limits of `rate-limit` replace all others.
+            _ => Vec::new(),
+        };
+        drop(store);
+        node.inner.rates.set_source_limits(by_source);
+        node.inner.rates.set_entry(limit);
+        server.shared.changed_uncounted(&query, index).await;
     }
 }
 

@@ -26,69 +26,68 @@ impl Node {
         let expected = move |address| expected_cluster(&lan, wan.as_ref(), address);
         self.inner.versions.set_cluster_lookup(expected);
     }
+}
 
-    /// Lets gossip describe this server's cluster when it refuses to merge with another.
-    pub(in crate::node) fn offer_summary(&self, server: &Server) {
-        let pools = self.inner.wan.iter().map(|wan| &wan.gossip);
-        for pool in pools.chain([&self.inner.gossip]) {
-            let (consensus, shared) = (server.consensus.clone(), Arc::clone(&server.shared));
-            let clock = Arc::clone(&self.inner.env.clock);
-            pool.set_summary(move || {
-                let (status, store) = (consensus.status(), shared.load());
-                let formed = store.history().iter().find(|entry| {
-                    matches!(
-                        entry.event,
-                        HistoryEvent::FormedAlone | HistoryEvent::FormedTogether
-                    )
-                });
-                let age_ms =
-                    formed.map_or(0, |entry| clock.unix_ms().saturating_sub(entry.unix_ms));
-                Summary {
-                    voters: status.voters.len() as u32,
-                    last_index: status.last_index,
-                    age: Duration::from_secs(age_ms.div_ceil(1000)),
-                }
+/// Lets gossip describe this server's cluster when it refuses to merge with another.
+pub(in crate::node) fn offer_summary(node: &Node, server: &Server) {
+    let pools = node.inner.wan.iter().map(|wan| &wan.gossip);
+    for pool in pools.chain([&node.inner.gossip]) {
+        let (consensus, shared) = (server.consensus.clone(), Arc::clone(&server.shared));
+        let clock = Arc::clone(&node.inner.env.clock);
+        pool.set_summary(move || {
+            let (status, store) = (consensus.status(), shared.load());
+            let formed = store.history().iter().find(|entry| {
+                matches!(
+                    entry.event,
+                    HistoryEvent::FormedAlone | HistoryEvent::FormedTogether
+                )
             });
-        }
+            let age_ms = formed.map_or(0, |entry| clock.unix_ms().saturating_sub(entry.unix_ms));
+            Summary {
+                voters: status.voters.len() as u32,
+                last_index: status.last_index,
+                age: Duration::from_secs(age_ms.div_ceil(1000)),
+            }
+        });
     }
+}
 
-    /// Publishes this server's cluster in its gossip tags, as soon as it belongs to one.
-    pub(in crate::node) async fn publish_cluster(self) {
-        let Some(Server { consensus, .. }) = &self.inner.server else {
-            return;
-        };
-        let mut cluster = consensus.identity().watch_cluster();
-        let mut history = consensus.watch_history();
-        loop {
-            let own = *cluster.borrow_and_update();
-            if let Some(own) = own {
-                let lan = &self.inner.gossip;
-                let tags = lan.local().tags.clone();
-                let mut tags: agent_gossip::Tags =
-                    tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect();
-                tags.insert(CLUSTER, own.to_string());
-                let source = consensus.restored_from();
-                let announce_restore = |tags: &mut agent_gossip::Tags| {
-                    if let Some(source) = source {
-                        tags.insert(RESTORED_FROM, source.to_string());
-                    }
-                };
-                announce_restore(&mut tags);
-                // The WAN pool first: servers that see this one in the LAN pool join it there.
-                if let Some(wan) = &self.inner.wan {
-                    let mut tags = wan.gossip.local().tags.clone();
-                    tags.insert(MEMBER_OF, own.to_string());
-                    announce_restore(&mut tags);
-                    wan.gossip.set_tags(tags).await;
+/// Publishes this server's cluster in its gossip tags, as soon as it belongs to one.
+pub(in crate::node) async fn publish_cluster(node: Node) {
+    let Some(Server { consensus, .. }) = &node.inner.server else {
+        return;
+    };
+    let mut cluster = consensus.identity().watch_cluster();
+    let mut history = consensus.watch_history();
+    loop {
+        let own = *cluster.borrow_and_update();
+        if let Some(own) = own {
+            let lan = &node.inner.gossip;
+            let tags = lan.local().tags.clone();
+            let mut tags: agent_gossip::Tags =
+                tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect();
+            tags.insert(CLUSTER, own.to_string());
+            let source = consensus.restored_from();
+            let announce_restore = |tags: &mut agent_gossip::Tags| {
+                if let Some(source) = source {
+                    tags.insert(RESTORED_FROM, source.to_string());
                 }
-                lan.set_tags(tags).await;
+            };
+            announce_restore(&mut tags);
+            // The WAN pool first: servers that see this one in the LAN pool join it there.
+            if let Some(wan) = &node.inner.wan {
+                let mut tags = wan.gossip.local().tags.clone();
+                tags.insert(MEMBER_OF, own.to_string());
+                announce_restore(&mut tags);
+                wan.gossip.set_tags(tags).await;
             }
-            tokio::select! {
-                biased;
-                Ok(()) = cluster.changed() => {}
-                Ok(()) = history.changed() => {}
-                else => return,
-            }
+            lan.set_tags(tags).await;
+        }
+        tokio::select! {
+            biased;
+            Ok(()) = cluster.changed() => {}
+            Ok(()) = history.changed() => {}
+            else => return,
         }
     }
 }

@@ -57,30 +57,30 @@ impl Node {
             _ => Err(Error::Unknown),
         }
     }
+}
 
-    /// Sends this node's coordinate whenever an update is due.
-    pub(in crate::node) async fn send_coordinate(self) {
-        let mut last = LastSent::default();
-        // The first update waits for the node's registration in the catalog, with jitter for nodes that start together.
-        let mut pause = Duration::from_secs(1);
-        loop {
-            tokio::time::sleep(with_jitter(pause, &*self.inner.env.random)).await;
-            let (coordinate, now) = (self.coordinate(), Instant::now());
-            let mut nodes = self.members();
-            nodes.retain(|member| member.status == Status::Alive);
-            pause = interval(nodes.len());
-            if !last.is_due(&coordinate, now) {
-                continue;
-            }
-            let node = self.with_agent_token();
-            match node
-                .update_coordinate(&self.inner.config.node_name, coordinate)
-                .await
-            {
-                Ok(()) => last = LastSent(Some((coordinate, now))),
-                Err(error) => {
-                    tracing::debug!(target: "agent", "Coordinate update error: {error}");
-                }
+/// Sends this node's coordinate whenever an update is due.
+pub(in crate::node) async fn send_coordinate(node: Node) {
+    let mut last = LastSent::default();
+    // The first update waits for the node's registration in the catalog, with jitter for nodes that start together.
+    let mut pause = Duration::from_secs(1);
+    loop {
+        tokio::time::sleep(with_jitter(pause, &*node.inner.env.random)).await;
+        let (coordinate, now) = (node.coordinate(), Instant::now());
+        let mut nodes = node.members();
+        nodes.retain(|member| member.status == Status::Alive);
+        pause = interval(nodes.len());
+        if !last.is_due(&coordinate, now) {
+            continue;
+        }
+        let node = node.with_agent_token();
+        match node
+            .update_coordinate(&node.inner.config.node_name, coordinate)
+            .await
+        {
+            Ok(()) => last = LastSent(Some((coordinate, now))),
+            Err(error) => {
+                tracing::debug!(target: "agent", "Coordinate update error: {error}");
             }
         }
     }

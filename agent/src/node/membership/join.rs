@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::watch;
 
+use super::join_again::{join_again, join_wan_again};
 use crate::config::Bootstrap;
 use crate::discovery;
 use crate::node::Node;
@@ -150,7 +151,7 @@ impl Node {
                 tokio::time::sleep(config.retry_interval).await;
                 report(self.join_all(Pool::Lan, &config.retry_join).await);
             }
-            self.join_again().await;
+            join_again(&self).await;
         }
     }
 
@@ -168,7 +169,7 @@ impl Node {
             max_attempts: config.retry_max,
         };
         if self.retry_join(Pool::Wan, retry, joined, |_| ()).await {
-            self.join_wan_again().await;
+            join_wan_again(&self).await;
         }
     }
 

@@ -30,86 +30,84 @@ enum Round {
     Alone,
 }
 
-impl Node {
-    /// Keeps this agent connected to the nodes at the addresses of `retry_join`.
-    pub(in crate::node) async fn join_again(&self) {
-        let config = &self.inner.config;
-        if config.retry_join.is_empty() {
-            return;
-        }
-        let plan = || lan_round(&self.members(), self.inner.node_id, config.server);
-        let interval = if config.server {
-            config.retry_interval.max(INTERVAL_MIN)
-        } else {
-            config.retry_interval
-        };
-        let mut members = self.inner.gossip.watch();
-        loop {
-            members.mark_unchanged();
-            if plan() == Round::Skip {
-                if members.changed().await.is_err() {
-                    return;
-                }
-                continue;
-            }
-            // A server that only restarts returns by itself.
-            tokio::time::sleep(interval).await;
-            self.run_round(Pool::Lan, &config.retry_join, plan()).await;
-        }
+/// Keeps this agent connected to the nodes at the addresses of `retry_join`.
+pub(in crate::node) async fn join_again(node: &Node) {
+    let config = &node.inner.config;
+    if config.retry_join.is_empty() {
+        return;
     }
-
-    /// Keeps this server connected to the servers at the addresses of `retry_join_wan`.
-    pub(in crate::node) async fn join_wan_again(&self) {
-        let config = &self.inner.config.wan;
-        while !config.retry_join.is_empty() {
-            tokio::time::sleep(config.retry_interval.max(INTERVAL_MIN)).await;
-            let round = if self.unreachable_datacenters().is_empty() {
-                Round::Addresses
-            } else {
-                Round::Providers
-            };
-            self.run_round(Pool::Wan, &config.retry_join, round).await;
-        }
-    }
-
-    async fn run_round(&self, pool: Pool, entries: &[String], round: Round) {
-        let mut entries = entries.to_vec();
-        match round {
-            Round::Skip => return,
-            Round::Addresses => entries.retain(|entry| !discovery::has_provider(entry)),
-            Round::Providers => {}
-            Round::Alone => {
-                tracing::warn!(target: "agent", "(LAN) no server is left, joining again: lan_addresses={:?}", discovery::redacted(&entries));
-                self.join_all(pool, &entries).await;
+    let plan = || lan_round(&node.members(), node.inner.node_id, config.server);
+    let interval = if config.server {
+        config.retry_interval.max(INTERVAL_MIN)
+    } else {
+        config.retry_interval
+    };
+    let mut members = node.inner.gossip.watch();
+    loop {
+        members.mark_unchanged();
+        if plan() == Round::Skip {
+            if members.changed().await.is_err() {
                 return;
             }
+            continue;
         }
-        self.join_outsiders(pool, &entries).await;
+        // A server that only restarts returns by itself.
+        tokio::time::sleep(interval).await;
+        run_round(node, Pool::Lan, &config.retry_join, plan()).await;
     }
+}
 
-    /// Joins the nodes at `entries` that are not living members.
-    async fn join_outsiders(&self, pool: Pool, entries: &[String]) {
-        let Some((gossip, port)) = self.pool(pool) else {
-            return;
+/// Keeps this server connected to the servers at the addresses of `retry_join_wan`.
+pub(in crate::node) async fn join_wan_again(node: &Node) {
+    let config = &node.inner.config.wan;
+    while !config.retry_join.is_empty() {
+        tokio::time::sleep(config.retry_interval.max(INTERVAL_MIN)).await;
+        let round = if node.unreachable_datacenters().is_empty() {
+            Round::Addresses
+        } else {
+            Round::Providers
         };
-        let searches = entries.iter().map(|entry| async move {
-            let addresses = discovery::addresses(&self.inner.env, entry).await;
-            let addresses = addresses.unwrap_or_default();
-            let found = addresses.iter().map(|one| gossip.find_outsiders(one, port));
-            join_all(found).await.concat()
-        });
-        let mut found = join_all(searches).await.concat();
-        if pool == Pool::Wan {
-            self.hold_back_new_primary(&mut found).await;
-        }
-        let joins = found.into_iter().map(|(address, node)| async move {
-            match gossip.join(&address.to_string(), port).await {
-                Ok(_) => tracing::info!(target: "agent", "({pool}) joined a node that was missing: node={} address={address}", node.name),
-                Err(error) => tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}"),
-            }
-        });
-        join_all(joins).await;
+        run_round(node, Pool::Wan, &config.retry_join, round).await;
     }
+}
+
+async fn run_round(node: &Node, pool: Pool, entries: &[String], round: Round) {
+    let mut entries = entries.to_vec();
+    match round {
+        Round::Skip => return,
+        Round::Addresses => entries.retain(|entry| !discovery::has_provider(entry)),
+        Round::Providers => {}
+        Round::Alone => {
+            tracing::warn!(target: "agent", "(LAN) no server is left, joining again: lan_addresses={:?}", discovery::redacted(&entries));
+            node.join_all(pool, &entries).await;
+            return;
+        }
+    }
+    join_outsiders(node, pool, &entries).await;
+}
+
+/// Joins the nodes at `entries` that are not living members.
+async fn join_outsiders(node: &Node, pool: Pool, entries: &[String]) {
+    let Some((gossip, port)) = node.pool(pool) else {
+        return;
+    };
+    let searches = entries.iter().map(|entry| async move {
+        let addresses = discovery::addresses(&node.inner.env, entry).await;
+        let addresses = addresses.unwrap_or_default();
+        let found = addresses.iter().map(|one| gossip.find_outsiders(one, port));
+        join_all(found).await.concat()
+    });
+    let mut found = join_all(searches).await.concat();
+    if pool == Pool::Wan {
+        node.hold_back_new_primary(&mut found).await;
+    }
+    let joins = found.into_iter().map(|(address, member)| async move {
+        match gossip.join(&address.to_string(), port).await {
+            Ok(_) => tracing::info!(target: "agent", "({pool}) joined a node that was missing: node={} address={address}", member.name),
+            Err(error) => tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}"),
+        }
+    });
+    join_all(joins).await;
 }
 
 /// The next round in the LAN pool. Servers look for each other; a client needs only one of them.

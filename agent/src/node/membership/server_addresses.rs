@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::formation::peer_of;
+use super::versions::report_incompatible;
 use crate::leader::peers::server_addr;
 use crate::node::Node;
 use agent_gossip::{Gossip, Member, Status};
@@ -46,57 +47,55 @@ impl AliveServers {
     }
 }
 
-impl Node {
-    /// Updates Raft's address book, ends the calls to servers that are gone, and the pauses between attempts to connect
-    /// to servers that are back. Logs members that this agent cannot talk to.
-    pub(in crate::node) async fn follow_servers(self, addresses: AddressBook) {
-        let mut news = self.inner.gossip.watch();
-        let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
-        loop {
-            news.mark_unchanged();
-            let members = self.members();
-            self.report_incompatible(&members, &reported);
-            if let Some(server) = &self.inner.server {
-                let peers = server.consensus.status().peers;
-                addresses.store(Arc::new(address_book(&members, &peers)));
-                // A new leader needs this before its duties have run once.
-                server.acl_duty.follow(&members);
-            }
-            let changes = alive.update(&members);
-            for address in changes.gone {
-                self.forget_leader_at(address);
-                self.inner.rpc_pool.abandon(address);
-            }
-            for address in changes.back {
-                self.inner.rpc_pool.expect_back(address);
-                if let Some(server) = &self.inner.server {
-                    server.consensus.expect_back(address);
-                }
-            }
-            if news.changed().await.is_err() {
-                return;
+/// Updates Raft's address book, ends the calls to servers that are gone, and the pauses between attempts to connect
+/// to servers that are back. Logs members that this agent cannot talk to.
+pub(in crate::node) async fn follow_servers(node: Node, addresses: AddressBook) {
+    let mut news = node.inner.gossip.watch();
+    let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
+    loop {
+        news.mark_unchanged();
+        let members = node.members();
+        report_incompatible(&node, &members, &reported);
+        if let Some(server) = &node.inner.server {
+            let peers = server.consensus.status().peers;
+            addresses.store(Arc::new(address_book(&members, &peers)));
+            // A new leader needs this before its duties have run once.
+            server.acl_duty.follow(&members);
+        }
+        let changes = alive.update(&members);
+        for address in changes.gone {
+            node.forget_leader_at(address);
+            node.inner.rpc_pool.abandon(address);
+        }
+        for address in changes.back {
+            node.inner.rpc_pool.expect_back(address);
+            if let Some(server) = &node.inner.server {
+                server.consensus.expect_back(address);
             }
         }
+        if news.changed().await.is_err() {
+            return;
+        }
     }
+}
 
-    /// The same for servers of other datacenters, which have no part in this one's Raft.
-    pub(in crate::node) async fn follow_remote_servers(self, wan: Gossip) {
-        let mut news = wan.watch();
-        let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
-        loop {
-            news.mark_unchanged();
-            let members = wan.members();
-            self.report_incompatible(&members, &reported);
-            let changes = alive.update(&members);
-            for address in changes.gone {
-                self.inner.rpc_pool.abandon(address);
-            }
-            for address in changes.back {
-                self.inner.rpc_pool.expect_back(address);
-            }
-            if news.changed().await.is_err() {
-                return;
-            }
+/// The same for servers of other datacenters, which have no part in this one's Raft.
+pub(in crate::node) async fn follow_remote_servers(node: Node, wan: Gossip) {
+    let mut news = wan.watch();
+    let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
+    loop {
+        news.mark_unchanged();
+        let members = wan.members();
+        report_incompatible(&node, &members, &reported);
+        let changes = alive.update(&members);
+        for address in changes.gone {
+            node.inner.rpc_pool.abandon(address);
+        }
+        for address in changes.back {
+            node.inner.rpc_pool.expect_back(address);
+        }
+        if news.changed().await.is_err() {
+            return;
         }
     }
 }

@@ -64,26 +64,26 @@ impl Incompatible<'_> {
 }
 
 impl Node {
-    /// Logs the members that cannot work together with this agent, each of them once.
-    pub(in crate::node) fn report_incompatible(
-        &self,
-        members: &[Arc<Member>],
-        reported: &ReportedErrors,
-    ) {
-        let own = self.inner.versions.own();
-        for other in incompatible(own, self.is_server(), members) {
-            let sentence = other.sentence(own);
-            if reported.is_new(other.member.addr.ip(), &sentence) {
-                tracing::error!(target: "rpc", "{sentence}");
-            }
-        }
-    }
-
     /// Names of the members that cannot work together with this agent, for `info`.
     pub(in crate::node) fn incompatible_members(&self) -> Vec<String> {
         let (own, members) = (self.inner.versions.own(), self.members());
         let found = incompatible(own, self.is_server(), &members);
         found.map(|other| other.member.name.clone()).collect()
+    }
+}
+
+/// Logs the members that cannot work together with this agent, each of them once.
+pub(in crate::node) fn report_incompatible(
+    node: &Node,
+    members: &[Arc<Member>],
+    reported: &ReportedErrors,
+) {
+    let own = node.inner.versions.own();
+    for other in incompatible(own, node.is_server(), members) {
+        let sentence = other.sentence(own);
+        if reported.is_new(other.member.addr.ip(), &sentence) {
+            tracing::error!(target: "rpc", "{sentence}");
+        }
     }
 }
 

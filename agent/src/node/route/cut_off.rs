@@ -21,23 +21,21 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(in crate::node) struct LeaderlessSince(watch::Sender<Option<Instant>>);
 
-impl Node {
-    /// Keeps [`LeaderlessSince`] current for as long as the server runs.
-    pub(in crate::node) async fn watch_leader_contact(self) {
-        let Some(server) = &self.inner.server else {
-            return;
-        };
-        loop {
-            sleep(CHECK_INTERVAL).await;
-            let has_leader = server.keeps_up_with_leader();
-            let silence = server.consensus.state_age().unwrap_or_default();
-            let now = Instant::now();
-            server.leaderless_since.0.send_if_modified(|since| {
-                let last_contact = now.checked_sub(silence).unwrap_or(now);
-                *since = (!has_leader).then(|| since.unwrap_or(last_contact));
-                !has_leader
-            });
-        }
+/// Keeps [`LeaderlessSince`] current for as long as the server runs.
+pub(in crate::node) async fn watch_leader_contact(node: Node) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let has_leader = server.keeps_up_with_leader();
+        let silence = server.consensus.state_age().unwrap_or_default();
+        let now = Instant::now();
+        server.leaderless_since.0.send_if_modified(|since| {
+            let last_contact = now.checked_sub(silence).unwrap_or(now);
+            *since = (!has_leader).then(|| since.unwrap_or(last_contact));
+            !has_leader
+        });
     }
 }
 

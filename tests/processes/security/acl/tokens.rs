@@ -286,10 +286,7 @@ fn a_prepared_query_runs_with_the_token_that_it_names() {
     // A client agent is not told the token: it uses the caller's, and gives no empty result for lack of it.
     let file = server.cluster.path("client.hcl");
     fs::write(&file, "acl { enabled = true default_policy = \"deny\" }").expect("room");
-    let (file, address) = (
-        file.display().to_string(),
-        server.cluster.address("A"),
-    );
+    let (file, address) = (file.display().to_string(), server.cluster.address("A"));
     server.cluster["B"].start(&["-config-file", &file, "-retry-join", &address]);
     server.cluster["B"].wait_until_up();
     let on_client = |token: &Token| {

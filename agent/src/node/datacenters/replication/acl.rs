@@ -27,99 +27,99 @@ impl Node {
             _ => Err(Error::Unknown),
         }
     }
+}
 
-    /// Waits for a change after `last_index`, replicates it, and returns the new index.
-    pub(super) async fn copy_acl(
-        &self,
-        server: &Server,
-        primary: &Node,
-        last_index: u64,
-    ) -> Result<u64, Error> {
-        if !self.inner.config.copies_tokens() {
-            // A new leader may not have applied its own tokens yet.
-            server.up_to_date(Instant::now() + WAIT_MAX).await?;
-            if !server.resolves_in_primary() {
-                tokio::time::sleep(WAIT_MAX).await;
-                return Ok(0);
-            }
+/// Waits for a change after `last_index`, replicates it, and returns the new index.
+pub(super) async fn copy_acl(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    last_index: u64,
+) -> Result<u64, Error> {
+    if !node.inner.config.copies_tokens() {
+        // A new leader may not have applied its own tokens yet.
+        server.up_to_date(Instant::now() + WAIT_MAX).await?;
+        if !server.resolves_in_primary() {
+            tokio::time::sleep(WAIT_MAX).await;
+            return Ok(0);
         }
-        let copied = self.replicate_acl(server, primary, last_index).await;
-        let now_ms = self.inner.env.clock.unix_ms();
-        server.update_replication_status(|status| match &copied {
-            Ok((_, indexes)) => {
-                (status.policies, status.roles, status.tokens) = *indexes;
-                status.success_ms = Some(now_ms);
-            }
-            Err(error) => {
-                status.error_ms = Some(now_ms);
-                status.error = error.to_string();
-            }
-        });
-        copied.map(|(index, _)| index)
     }
+    let copied = replicate_acl(node, server, primary, last_index).await;
+    let now_ms = node.inner.env.clock.unix_ms();
+    server.update_replication_status(|status| match &copied {
+        Ok((_, indexes)) => {
+            (status.policies, status.roles, status.tokens) = *indexes;
+            status.success_ms = Some(now_ms);
+        }
+        Err(error) => {
+            status.error_ms = Some(now_ms);
+            status.error = error.to_string();
+        }
+    });
+    copied.map(|(index, _)| index)
+}
 
-    async fn replicate_acl(
-        &self,
-        server: &Server,
-        primary: &Node,
-        last_index: u64,
-    ) -> Result<(u64, (u64, u64, u64)), Error> {
-        let copies_tokens = self.inner.config.copies_tokens();
-        // Read from the leader: a server that has just started has no tokens yet, and all local ones would be removed.
-        let options = ReadOptions {
-            min_index: last_index,
-            wait: if last_index == 0 {
-                Duration::ZERO
-            } else {
-                WAIT_MAX
-            },
-            ..ReadOptions::default()
-        };
-        let index = primary.read(Query::Acl(AclQuery::Grants), options).await?;
-        let index = index.index;
-        let ask = async |query| {
-            primary
-                .read(Query::Acl(query), ReadOptions::default())
-                .await
-        };
-        // Tokens are read first: the roles and policies that they refer to were written before them.
-        let (mut tokens, tokens_index) = match copies_tokens {
-            true => tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?,
-            false => (Vec::new(), 0),
-        };
-        if !server.acl_duty.supports_names() {
-            let named = tokens.iter_mut().filter(|token| !token.name.is_empty());
-            named.for_each(|token| Arc::make_mut(token).name.clear());
-        }
-        let (roles, roles_index) = roles(ask(AclQuery::Roles(None)).await?)?;
-        let (policies, policies_index) = policies(ask(AclQuery::Policies).await?)?;
-        let wanted = Rows {
-            policies,
-            roles,
-            tokens,
-        };
-        if let Some(why) = wanted.unusable().filter(|_| copies_tokens) {
-            return Err(Error::Refused(why.to_owned()));
-        }
-        if !server.leads() {
-            return Err(Error::NoLeader);
-        }
-        if !server.acl_duty.is_supported() {
-            return Err(Error::Refused(OLD_SERVER.to_owned()));
-        }
-        if !(copies_tokens || server.resolves_in_primary()) {
-            // A snapshot with tokens was restored meanwhile.
-            return Ok((0, (0, 0, 0)));
-        }
-        let local = server.local_rows()?;
-        let steps = steps(&wanted, &local, self.inner.env.clock.unix_ms());
-        let steps = steps.into_iter().map(|step| {
-            tracing::debug!(target: "acl", "replication: {step:?}");
-            Command::Acl(step)
-        });
-        apply_all(steps, |command| self.propose(command)).await?;
-        Ok((index, (policies_index, roles_index, tokens_index)))
+async fn replicate_acl(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    last_index: u64,
+) -> Result<(u64, (u64, u64, u64)), Error> {
+    let copies_tokens = node.inner.config.copies_tokens();
+    // Read from the leader: a server that has just started has no tokens yet, and all local ones would be removed.
+    let options = ReadOptions {
+        min_index: last_index,
+        wait: if last_index == 0 {
+            Duration::ZERO
+        } else {
+            WAIT_MAX
+        },
+        ..ReadOptions::default()
+    };
+    let index = primary.read(Query::Acl(AclQuery::Grants), options).await?;
+    let index = index.index;
+    let ask = async |query| {
+        primary
+            .read(Query::Acl(query), ReadOptions::default())
+            .await
+    };
+    // Tokens are read first: the roles and policies that they refer to were written before them.
+    let (mut tokens, tokens_index) = match copies_tokens {
+        true => tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?,
+        false => (Vec::new(), 0),
+    };
+    if !server.acl_duty.supports_names() {
+        let named = tokens.iter_mut().filter(|token| !token.name.is_empty());
+        named.for_each(|token| Arc::make_mut(token).name.clear());
     }
+    let (roles, roles_index) = roles(ask(AclQuery::Roles(None)).await?)?;
+    let (policies, policies_index) = policies(ask(AclQuery::Policies).await?)?;
+    let wanted = Rows {
+        policies,
+        roles,
+        tokens,
+    };
+    if let Some(why) = wanted.unusable().filter(|_| copies_tokens) {
+        return Err(Error::Refused(why.to_owned()));
+    }
+    if !server.leads() {
+        return Err(Error::NoLeader);
+    }
+    if !server.acl_duty.is_supported() {
+        return Err(Error::Refused(OLD_SERVER.to_owned()));
+    }
+    if !(copies_tokens || server.resolves_in_primary()) {
+        // A snapshot with tokens was restored meanwhile.
+        return Ok((0, (0, 0, 0)));
+    }
+    let local = server.local_rows()?;
+    let steps = steps(&wanted, &local, node.inner.env.clock.unix_ms());
+    let steps = steps.into_iter().map(|step| {
+        tracing::debug!(target: "acl", "replication: {step:?}");
+        Command::Acl(step)
+    });
+    apply_all(steps, |command| node.propose(command)).await?;
+    Ok((index, (policies_index, roles_index, tokens_index)))
 }
 
 fn acl(reply: Reply) -> Result<(AclAnswer, u64), Error> {

@@ -20,84 +20,81 @@ const ATTEMPTS_MAX: usize = 5;
 /// Timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl Node {
-    /// Waits for a change of the primary's roots, or until a renewal is due, and updates the local authority.
-    pub(super) async fn follow_primary_ca(
-        &self,
-        server: &Server,
-        primary: &Node,
-        position: Position,
-    ) -> Result<Position, Error> {
-        if !all_servers_support(&self.members(), SUPPORTS_INTERMEDIATE) {
-            return Err(Error::Refused(
-                "a server in this datacenter runs a version that cannot sign with an intermediate certificate: upgrade it first"
-                    .to_owned(),
-            ));
-        }
-        let left = position
-            .until_ms
-            .saturating_sub(self.inner.env.clock.unix_ms());
-        // Read from the leader: a server that has just started has no roots yet.
-        let options = ReadOptions {
-            min_index: position.index,
-            wait: Duration::from_millis(left).min(WAIT_MAX),
-            ..ReadOptions::default()
-        };
-        let reply = primary.read(Query::CaRoots, options).await?;
-        let agent_state::Answer::CaRoots(roots) = reply.answer else {
-            return Err(Error::Unknown);
-        };
-        for _ in 0..ATTEMPTS_MAX {
-            let deadline = Instant::now() + STEP_TIMEOUT;
-            server.up_to_date(deadline).await?;
-            let step = match self.next_step(server, &roots).await? {
-                Step::Wait(until_ms) => {
-                    let index = reply.index;
-                    return Ok(Position { index, until_ms });
-                }
-                Step::Apply(step) => step,
-                Step::RequestIntermediate(kind, why) => {
-                    tracing::info!(target: "connect", "requesting an intermediate certificate from the primary datacenter: {why}");
-                    self.obtain_intermediate(server, primary, &roots, kind)
-                        .await?
-                }
-            };
-            let proposed = server.propose_own(Command::Ca(step), self, deadline);
-            if proposed.await? == Outcome::Bool(true) {
-                tracing::info!(target: "connect", "the CA now uses the primary datacenter's roots");
+/// Waits for a change of the primary's roots, or until a renewal is due, and updates the local authority.
+pub(super) async fn follow_primary_ca(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    position: Position,
+) -> Result<Position, Error> {
+    if !all_servers_support(&node.members(), SUPPORTS_INTERMEDIATE) {
+        return Err(Error::Refused(
+            "a server in this datacenter runs a version that cannot sign with an intermediate certificate: upgrade it first"
+                .to_owned(),
+        ));
+    }
+    let left = position
+        .until_ms
+        .saturating_sub(node.inner.env.clock.unix_ms());
+    // Read from the leader: a server that has just started has no roots yet.
+    let options = ReadOptions {
+        min_index: position.index,
+        wait: Duration::from_millis(left).min(WAIT_MAX),
+        ..ReadOptions::default()
+    };
+    let reply = primary.read(Query::CaRoots, options).await?;
+    let agent_state::Answer::CaRoots(roots) = reply.answer else {
+        return Err(Error::Unknown);
+    };
+    for _ in 0..ATTEMPTS_MAX {
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        server.up_to_date(deadline).await?;
+        let step = match next_step(node, server, &roots).await? {
+            Step::Wait(until_ms) => {
+                let index = reply.index;
+                return Ok(Position { index, until_ms });
             }
-        }
-        Err(Error::Busy)
-    }
-
-    /// Decides the next step, on a blocking thread because it parses keys.
-    async fn next_step(&self, server: &Server, roots: &CaRoots) -> Result<Step, Error> {
-        let (store, roots, env) = (server.shared.load(), roots.clone(), self.inner.env.clone());
-        let config = self.inner.config.clone();
-        let next = run_blocking(env.disk.wants_threads(), move || {
-            secondary::next_step(&store, &roots, &config.connect.ca, env.clock.unix_ms())
-        });
-        Ok(next.await.map_err(|_| Error::ShuttingDown)??)
-    }
-
-    /// Requests an intermediate certificate for a new key, and returns the command that makes it the signing key.
-    async fn obtain_intermediate(
-        &self,
-        server: &Server,
-        primary: &Node,
-        roots: &CaRoots,
-        kind: KeyKind,
-    ) -> Result<CaCommand, Error> {
-        let requested = secondary::request_intermediate(roots, kind)?;
-        let request = Request::SignIntermediate(requested.csr.into());
-        let signed = match primary.call_leader(request).await? {
-            Answer::Signed(signed) => (requested.private_key, *signed),
-            _ => return Err(Error::Unknown),
+            Step::Apply(step) => step,
+            Step::RequestIntermediate(kind, why) => {
+                tracing::info!(target: "connect", "requesting an intermediate certificate from the primary datacenter: {why}");
+                obtain_intermediate(node, server, primary, &roots, kind).await?
+            }
         };
-        let (store, now_ms) = (server.shared.load(), self.inner.env.clock.unix_ms());
-        let settings = &self.inner.config.connect.ca;
-        Ok(secondary::install_intermediate(
-            &store, roots, signed, settings, now_ms,
-        )?)
+        let proposed = server.propose_own(Command::Ca(step), node, deadline);
+        if proposed.await? == Outcome::Bool(true) {
+            tracing::info!(target: "connect", "the CA now uses the primary datacenter's roots");
+        }
     }
+    Err(Error::Busy)
+}
+
+/// Decides the next step, on a blocking thread because it parses keys.
+async fn next_step(node: &Node, server: &Server, roots: &CaRoots) -> Result<Step, Error> {
+    let (store, roots, env) = (server.shared.load(), roots.clone(), node.inner.env.clone());
+    let config = node.inner.config.clone();
+    let next = run_blocking(env.disk.wants_threads(), move || {
+        secondary::next_step(&store, &roots, &config.connect.ca, env.clock.unix_ms())
+    });
+    Ok(next.await.map_err(|_| Error::ShuttingDown)??)
+}
+
+/// Requests an intermediate certificate for a new key, and returns the command that makes it the signing key.
+async fn obtain_intermediate(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    roots: &CaRoots,
+    kind: KeyKind,
+) -> Result<CaCommand, Error> {
+    let requested = secondary::request_intermediate(roots, kind)?;
+    let request = Request::SignIntermediate(requested.csr.into());
+    let signed = match primary.call_leader(request).await? {
+        Answer::Signed(signed) => (requested.private_key, *signed),
+        _ => return Err(Error::Unknown),
+    };
+    let (store, now_ms) = (server.shared.load(), node.inner.env.clock.unix_ms());
+    let settings = &node.inner.config.connect.ca;
+    Ok(secondary::install_intermediate(
+        &store, roots, signed, settings, now_ms,
+    )?)
 }

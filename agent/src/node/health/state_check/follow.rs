@@ -22,16 +22,14 @@ const FETCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for which a checkpoint is kept. It holds on to the memory of rows that have changed since.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(15);
 
-impl Node {
-    /// Compares states periodically while this server leads, and follows the findings of other leaders.
-    pub(in crate::node) async fn check_states(self) {
-        if let Some(server) = &self.inner.server {
-            tokio::join!(
-                server.compare_periodically(&self),
-                server.follow_findings(&self),
-                server.release_checkpoints(&self),
-            );
-        }
+/// Compares states periodically while this server leads, and follows the findings of other leaders.
+pub(in crate::node) async fn check_states(node: Node) {
+    if let Some(server) = &node.inner.server {
+        tokio::join!(
+            server.compare_periodically(&node),
+            server.follow_findings(&node),
+            server.release_checkpoints(&node),
+        );
     }
 }
 

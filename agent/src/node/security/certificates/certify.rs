@@ -84,35 +84,35 @@ impl Node {
             )),
         }
     }
+}
 
-    /// Updates the CA roots for client certificates from this server's state.
-    pub(crate) async fn follow_mesh_roots(self) {
-        let Some(server) = &self.inner.server else {
-            return;
-        };
-        loop {
-            let store = server.shared.load();
-            let index = store.index_of(&Query::CaRoots);
-            let answer = store.query(&Query::CaRoots);
-            drop(store);
-            if let agent_state::Answer::CaRoots(roots) = answer {
-                self.set_mesh_roots(&roots);
-            }
-            server
-                .shared
-                .changed_uncounted(&Query::CaRoots, index)
-                .await;
+/// Updates the CA roots for client certificates from this server's state.
+pub(in crate::node) async fn follow_mesh_roots(node: Node) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    loop {
+        let store = server.shared.load();
+        let index = store.index_of(&Query::CaRoots);
+        let answer = store.query(&Query::CaRoots);
+        drop(store);
+        if let agent_state::Answer::CaRoots(roots) = answer {
+            set_mesh_roots(&node, &roots);
         }
+        server
+            .shared
+            .changed_uncounted(&Query::CaRoots, index)
+            .await;
     }
+}
 
-    fn set_mesh_roots(&self, roots: &CaRoots) {
-        let certs: String = roots.roots.iter().map(|r| r.root_cert.as_str()).collect();
-        let domain = roots.cluster_id.map(spiffe::trust_domain);
-        let result = self
-            .tls()
-            .set_mesh_roots(&certs, &domain.unwrap_or_default());
-        if let Err(error) = result {
-            tracing::error!(target: "connect", "failed to update the CA roots for client certificates: {error}");
-        }
+fn set_mesh_roots(node: &Node, roots: &CaRoots) {
+    let certs: String = roots.roots.iter().map(|r| r.root_cert.as_str()).collect();
+    let domain = roots.cluster_id.map(spiffe::trust_domain);
+    let result = node
+        .tls()
+        .set_mesh_roots(&certs, &domain.unwrap_or_default());
+    if let Err(error) = result {
+        tracing::error!(target: "connect", "failed to update the CA roots for client certificates: {error}");
     }
 }
