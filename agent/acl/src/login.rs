@@ -51,6 +51,27 @@ pub const BEARER_BYTES_MAX: usize = 64 * 1024;
 /// Largest login metadata in bytes.
 const META_BYTES_MAX: usize = 16 * 1024;
 
+/// Why a login cannot continue, by who has to correct it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The auth method, or one of its binding rules, is invalid.
+    #[error("{0}")]
+    Config(String),
+    /// The bearer token does not prove an identity.
+    #[error("{0}")]
+    Bearer(String),
+    /// A response of the issuer is invalid.
+    #[error("{0}")]
+    Provider(String),
+}
+
+/// For callers that make it part of a longer message.
+impl From<Error> for String {
+    fn from(error: Error) -> Self {
+        error.to_string()
+    }
+}
+
 /// A login request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {

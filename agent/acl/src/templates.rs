@@ -13,6 +13,24 @@ pub struct Template {
     pub rules: &'static str,
 }
 
+/// Why a template cannot be rendered.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The template with this name has a variable, and got no value for it.
+    #[error("templated policy {0:?} needs the variable Name")]
+    MissingName(&'static str),
+    /// The value has characters that could inject rules.
+    #[error(
+        "{name:?} is not a valid name for templated policy {template:?}: use up to 256 letters, digits, '-', '_' and '.'"
+    )]
+    InvalidName {
+        /// Name of the template.
+        template: &'static str,
+        /// The value.
+        name: String,
+    },
+}
+
 impl Template {
     /// Whether it uses the variable `Name`.
     pub fn is_named(&self) -> bool {
@@ -23,21 +41,16 @@ impl Template {
     ///
     /// # Errors
     /// When the name is missing, or has characters that could inject rules.
-    pub fn render(&self, name: &str) -> Result<String, String> {
+    pub fn render(&self, name: &str) -> Result<String, Error> {
         if !self.is_named() {
             return Ok(self.rules.to_owned());
         }
         if name.is_empty() {
-            return Err(format!(
-                "templated policy {:?} needs the variable Name",
-                self.name
-            ));
+            return Err(Error::MissingName(self.name));
         }
         if !is_name(name) {
-            return Err(format!(
-                "{name:?} is not a valid name for templated policy {:?}: use up to 256 letters, digits, '-', '_' and '.'",
-                self.name
-            ));
+            let (template, name) = (self.name, name.to_owned());
+            return Err(Error::InvalidName { template, name });
         }
         Ok(self.rules.replace(VARIABLE, name))
     }

@@ -122,7 +122,9 @@ fn check_grants(grants: &AclGrants) -> Result<(), String> {
         let Some(template) = template(name) else {
             return Err(format!("no such ACL templated policy with Name {name:?}"));
         };
-        template.render(&policy.name)?;
+        template
+            .render(&policy.name)
+            .map_err(|error| error.to_string())?;
     }
     Ok(())
 }

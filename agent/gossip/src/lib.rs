@@ -189,6 +189,17 @@ pub enum StartError {
 #[error("no node found with name '{0}'")]
 pub struct NotFound(pub String);
 
+/// Why the keys of a member were not changed or listed.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyringError {
+    /// The change is not allowed, in Consul's words.
+    #[error("{0}")]
+    Refused(String),
+    /// The member cannot be reached.
+    #[error(transparent)]
+    Connect(#[from] JoinError),
+}
+
 /// Error when joining through one address.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
@@ -555,8 +566,11 @@ impl Gossip {
     ///
     /// # Errors
     /// Why the change is not allowed, in Consul's words.
-    pub async fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, String> {
-        self.shared.change_keys(op).await
+    pub async fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, KeyringError> {
+        self.shared
+            .change_keys(op)
+            .await
+            .map_err(KeyringError::Refused)
     }
 
     /// Changes or lists the keys of a member.
@@ -567,12 +581,12 @@ impl Gossip {
         &self,
         member: &Member,
         op: &KeyringOp,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, KeyringError> {
         if member.id == self.settings.id {
             return self.change_keys(op).await;
         }
         let result = sync::change_keys(&self.env, &self.shared, member.addr, op).await;
-        result.map_err(|error| error.to_string())?
+        result?.map_err(KeyringError::Refused)
     }
 
     /// The settings in use, with the port that was bound.

@@ -116,7 +116,8 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
         Some(Value::String(name)) => name,
         Some(_) => return malformed("'Name' expected a string".to_owned()),
     };
-    agent_types::name::check("config entry name", &name).map_err(Error::Invalid)?;
+    agent_types::name::check("config entry name", &name)
+        .map_err(|error| Error::Invalid(error.to_string()))?;
     let mut wrong = Vec::new();
     refuse_scopes(&mut fields, &mut wrong);
     for key in COMMON_FIELDS {
@@ -175,10 +176,10 @@ pub fn kind_names() -> impl Iterator<Item = &'static str> {
 ///
 /// # Errors
 /// Consul's message for an unknown kind.
-pub fn check_kind(name: &str) -> Result<(), String> {
+pub fn check_kind(name: &str) -> Result<(), Error> {
     match name {
         SAMENESS_GROUP => Ok(()),
-        name => find(name).map(|_| ()),
+        name => find(name).map(drop).map_err(Error::Invalid),
     }
 }
 

@@ -62,14 +62,19 @@ impl Display for VersionRange {
     }
 }
 
-impl FromStr for VersionRange {
-    type Err = String;
+/// A text that is neither a version nor a range of versions.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not the version of a format")]
+pub struct ParseError(String);
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for VersionRange {
+    type Err = ParseError;
+
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let (min, max) = text.split_once('-').unwrap_or((text, text));
         match (min.parse::<u8>(), max.parse::<u8>()) {
             (Ok(min), Ok(max)) if min <= max => Ok(Self { min, max }),
-            _ => Err(format!("{text:?} is not the version of a format")),
+            _ => Err(ParseError(text.to_owned())),
         }
     }
 }
@@ -81,9 +86,9 @@ impl From<VersionRange> for String {
 }
 
 impl TryFrom<String> for VersionRange {
-    type Error = String;
+    type Error = ParseError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, ParseError> {
         text.parse()
     }
 }

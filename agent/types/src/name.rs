@@ -1,5 +1,15 @@
 //! Which names can be part of a request path. Pure.
 
+/// A name that no request path can contain.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "Invalid {what} {name:?}: remove newlines, tabs and other characters that are not printable"
+)]
+pub struct NotPrintable {
+    what: &'static str,
+    name: String,
+}
+
 /// Whether each character is a letter, mark, number, punctuation, symbol or an ordinary space. The API refuses paths with
 /// other characters.
 pub fn is_printable(text: &str) -> bool {
@@ -24,13 +34,12 @@ pub fn is_printable(text: &str) -> bool {
 ///
 /// # Errors
 /// With the name, and `what` it names.
-pub fn check(what: &str, name: &str) -> Result<(), String> {
-    match is_printable(name) {
-        true => Ok(()),
-        false => Err(format!(
-            "Invalid {what} {name:?}: remove newlines, tabs and other characters that are not printable"
-        )),
+pub fn check(what: &'static str, name: &str) -> Result<(), NotPrintable> {
+    if is_printable(name) {
+        return Ok(());
     }
+    let name = name.to_owned();
+    Err(NotPrintable { what, name })
 }
 
 #[cfg(test)]
@@ -48,11 +57,8 @@ mod tests {
             assert!(!is_printable(bad), "{bad:?}");
         }
         assert_eq!(
-            check("node name", "n1\n"),
-            Err(
-                "Invalid node name \"n1\\n\": remove newlines, tabs and other characters that are not printable"
-                    .to_owned()
-            )
+            check("node name", "n1\n").unwrap_err().to_string(),
+            "Invalid node name \"n1\\n\": remove newlines, tabs and other characters that are not printable"
         );
     }
 }

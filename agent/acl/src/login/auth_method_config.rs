@@ -8,7 +8,7 @@ use url::Url;
 
 use super::jwks::{self, Key};
 use super::token_name::check_format;
-use super::{Algorithm, kubernetes, oidc};
+use super::{Algorithm, Error, kubernetes, oidc};
 use agent_state::AclMethod;
 use agent_state::entries::central_config::is_empty;
 use agent_state::filter::schema::Schema;
@@ -122,23 +122,23 @@ impl HttpsEndpoint {
     ///
     /// # Errors
     /// When the URL is invalid or not https, or `authorities` has no certificate.
-    pub fn read(url: &str, authorities: &str) -> Result<Self, String> {
-        Self::with_schemes(url, authorities, &["https"])
+    pub fn read(url: &str, authorities: &str) -> Result<Self, Error> {
+        Self::with_schemes(url, authorities, &["https"]).map_err(Error::Config)
     }
 
     /// Refuses plain HTTP to another machine, unless `acl.enable_insecure_jwks` allows it.
     ///
     /// # Errors
     /// The reason, with the remedy.
-    pub fn check_secure(&self, allows_insecure: bool) -> Result<(), String> {
+    pub fn check_secure(&self, allows_insecure: bool) -> Result<(), Error> {
         let ip = self.host.parse::<std::net::IpAddr>();
         let is_loopback = self.host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback());
         match !self.is_plain() || is_loopback || allows_insecure {
             true => Ok(()),
-            false => Err(format!(
+            false => Err(Error::Config(format!(
                 "{:?} must be an https URL, because an attacker who spoofs it could log in; to allow http, set acl.enable_insecure_jwks = true on the servers",
                 self.url
-            )),
+            ))),
         }
     }
 
@@ -190,11 +190,13 @@ impl HttpsEndpoint {
     ///
     /// # Errors
     /// See [`HttpsEndpoint::read`].
-    pub fn with_url(&self, url: &str) -> Result<Self, String> {
-        match self.is_plain() {
-            true => Self::with_schemes(url, &self.authorities, &["https", "http"]),
-            false => Self::read(url, &self.authorities),
-        }
+    pub fn with_url(&self, url: &str) -> Result<Self, Error> {
+        let schemes: &[&str] = if self.is_plain() {
+            &["https", "http"]
+        } else {
+            &["https"]
+        };
+        Self::with_schemes(url, &self.authorities, schemes).map_err(Error::Provider)
     }
 }
 
@@ -203,7 +205,7 @@ impl AuthMethodConfig {
     ///
     /// # Errors
     /// The first invalid key.
-    pub fn of(method: &AclMethod) -> Result<Self, String> {
+    pub fn of(method: &AclMethod) -> Result<Self, Error> {
         Self::read(&method.kind, &method.config)
     }
 
@@ -211,7 +213,11 @@ impl AuthMethodConfig {
     ///
     /// # Errors
     /// The first invalid key.
-    pub fn read(kind: &str, config: &str) -> Result<Self, String> {
+    pub fn read(kind: &str, config: &str) -> Result<Self, Error> {
+        Self::parse(kind, config).map_err(Error::Config)
+    }
+
+    fn parse(kind: &str, config: &str) -> Result<Self, String> {
         let mut given = ConfigReader::new(config)?;
         let name_format = given.text(AclMethod::TOKEN_NAME_FORMAT)?;
         let settings = match kind {

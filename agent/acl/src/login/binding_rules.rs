@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{AuthMethodConfig, Identity, Interpolation};
+use super::{AuthMethodConfig, Error, Identity, Interpolation};
 use crate::{is_name, template};
 use agent_state::filter::Filter;
 use agent_state::filter::schema::Schema;
@@ -37,10 +37,10 @@ pub fn apply_binding_rules(
     method: &str,
     identity: &Identity,
     datacenter: &str,
-) -> Result<Bindings, String> {
+) -> Result<Bindings, Error> {
     let mut bound = Bindings::default();
     for rule in acl.rules_of(method) {
-        let because = |why: String| format!("binding rule {}: {why}", rule.id);
+        let because = |why: String| Error::Config(format!("binding rule {}: {why}", rule.id));
         if selects(&rule, identity).map_err(because)? {
             add(&mut bound, acl, &rule, identity, datacenter).map_err(because)?;
         }
@@ -110,7 +110,7 @@ fn templated(rule: &AclBindingRule, identity: &Identity) -> Result<TemplatedPoli
     };
     let variable = rule.bind_vars.get("name").map_or("", String::as_str);
     let name = Interpolation::parse(variable)?.render(&identity.variables)?;
-    template.render(&name)?;
+    template.render(&name).map_err(|error| error.to_string())?;
     Ok(TemplatedPolicy {
         template_name,
         name,
@@ -128,14 +128,14 @@ fn once<T: PartialEq>(list: &mut Vec<T>, new: T) {
 ///
 /// # Errors
 /// The unknown field, or the unknown variable with the known ones.
-pub fn check_binding_rule(method: &AclMethod, rule: &AclBindingRule) -> Result<(), String> {
+pub fn check_binding_rule(method: &AclMethod, rule: &AclBindingRule) -> Result<(), Error> {
     // The auth method was validated when it was written.
     let Ok(settings) = AuthMethodConfig::of(method) else {
         return Ok(());
     };
-    check_selector(rule, settings.fields())?;
+    check_selector(rule, settings.fields()).map_err(Error::Config)?;
     let checked = check_variables(method, rule, &settings.variables());
-    checked.map_err(|why| format!("Invalid Binding Rule: {why}"))
+    checked.map_err(|why| Error::Config(format!("Invalid Binding Rule: {why}")))
 }
 
 /// Checks the selector of a binding rule against the fields of identities. The error is Consul's.

@@ -9,7 +9,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use super::{Algorithm, es512};
+use super::{Algorithm, Error, es512};
 use agent_types::pem;
 
 /// Most keys that are read from a set. Issuers publish two or three, and each may have to be tried.
@@ -107,18 +107,20 @@ fn of_info(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
 ///
 /// # Errors
 /// When the text is not a key set, or has no usable key.
-pub fn parse_jwks(bytes: &[u8]) -> Result<Vec<Key>, String> {
+pub fn parse_jwks(bytes: &[u8]) -> Result<Vec<Key>, Error> {
     let set: Value = serde_json::from_slice(bytes)
-        .map_err(|error| format!("the key set cannot be parsed: {error}"))?;
+        .map_err(|error| Error::Provider(format!("the key set cannot be parsed: {error}")))?;
     let Some(list) = set.get("keys").and_then(Value::as_array) else {
-        return Err("the key set has no \"keys\" list".to_owned());
+        return Err(Error::Provider(
+            "the key set has no \"keys\" list".to_owned(),
+        ));
     };
     let found = list.iter().filter_map(of_jwk).take(KEYS_MAX);
     let found: Vec<_> = found.collect();
     match found.is_empty() {
-        true => {
-            Err("the key set contains no RSA, P-256, P-384, P-521 or Ed25519 public key".to_owned())
-        }
+        true => Err(Error::Provider(
+            "the key set contains no RSA, P-256, P-384, P-521 or Ed25519 public key".to_owned(),
+        )),
         false => Ok(found),
     }
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::jwks::{Key, Material};
-use super::{Algorithm, BEARER_BYTES_MAX, Identity, Jwt, jwt_crypto};
+use super::{Algorithm, BEARER_BYTES_MAX, Error, Identity, Jwt, jwt_crypto};
 
 /// The claims of a JWT by name.
 pub type Claims = Map<String, Value>;
@@ -46,7 +46,7 @@ impl JwtHeader {
     ///
     /// # Errors
     /// When it is not a JWT, or uses an algorithm that the auth method does not accept.
-    pub fn read(bearer: &str, settings: &Jwt) -> Result<Self, String> {
+    pub fn read(bearer: &str, settings: &Jwt) -> Result<Self, Error> {
         #[derive(Deserialize)]
         struct RawHeader {
             alg: Option<String>,
@@ -54,26 +54,34 @@ impl JwtHeader {
             crit: Option<Value>,
         }
         if bearer.len() > BEARER_BYTES_MAX {
-            return Err(format!("it is longer than {BEARER_BYTES_MAX} bytes"));
+            return Err(Error::Bearer(format!(
+                "it is longer than {BEARER_BYTES_MAX} bytes"
+            )));
         }
         let parts: Vec<_> = bearer.split('.').collect();
         let [head, _, _] = parts.as_slice() else {
-            return Err("it is not a JWT: expected three parts separated by dots".to_owned());
+            return Err(Error::Bearer(
+                "it is not a JWT: expected three parts separated by dots".to_owned(),
+            ));
         };
         let decoded = URL_SAFE_NO_PAD.decode(head).ok();
         let sent = decoded.and_then(|json| serde_json::from_slice::<RawHeader>(&json).ok());
-        let sent = sent.ok_or("it is not a JWT: its header cannot be parsed")?;
+        let sent = sent.ok_or_else(|| {
+            Error::Bearer("it is not a JWT: its header cannot be parsed".to_owned())
+        })?;
         if sent.crit.is_some() {
-            return Err("it requires an unsupported extension (crit)".to_owned());
+            return Err(Error::Bearer(
+                "it requires an unsupported extension (crit)".to_owned(),
+            ));
         }
         let named = sent.alg.as_deref().unwrap_or("none");
         let taken = |one: &&Algorithm| Algorithm::named(named) == Some(**one);
         let Some(algorithm) = settings.algorithms.iter().find(taken) else {
             let taken = settings.algorithms.iter().map(Algorithm::to_string);
-            return Err(format!(
+            return Err(Error::Bearer(format!(
                 "it is signed with {named:?}, but the auth method only accepts {}",
                 taken.collect::<Vec<_>>().join(", ")
-            ));
+            )));
         };
         Ok(Self {
             algorithm: *algorithm,
@@ -268,7 +276,7 @@ fn text(value: &Value) -> Option<String> {
 ///
 /// # Errors
 /// When a claim has no single value, or no list of them, as the auth method expects.
-pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, String> {
+pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, Error> {
     let wrong = |name: &str, what: &str| {
         format!("its claim {name:?} is not {what}: values must be strings, numbers or booleans")
     };
@@ -278,7 +286,7 @@ pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, String> 
         // As in Consul, an absent claim is empty in bind names, and absent for selectors.
         let variable: &mut String = variables.entry(format!("value.{field}")).or_default();
         if let Some(value) = claim(claims, name) {
-            *variable = text(value).ok_or_else(|| wrong(name, "a single value"))?;
+            *variable = text(value).ok_or_else(|| Error::Bearer(wrong(name, "a single value")))?;
             values.insert(field.clone(), json!(variable));
         }
     }
@@ -288,7 +296,8 @@ pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, String> 
             Some(Value::Array(list)) => list.iter().map(text).collect(),
             Some(single) => text(single).map(|text| vec![text]),
         };
-        let list: Vec<String> = list.ok_or_else(|| wrong(name, "a list of single values"))?;
+        let list: Vec<String> =
+            list.ok_or_else(|| Error::Bearer(wrong(name, "a list of single values")))?;
         lists.insert(field.clone(), json!(list));
     }
     Ok(Identity {

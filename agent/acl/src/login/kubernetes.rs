@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{HttpsEndpoint, Identity};
+use super::{Error, HttpsEndpoint, Identity};
 use agent_state::filter::schema::Schema;
 
 /// Variables that an identity has.
@@ -54,7 +54,7 @@ pub fn token_review_request(api: &HttpsEndpoint, bearer: &str) -> (HttpsEndpoint
 ///
 /// # Errors
 /// Why Kubernetes did not authenticate the token.
-pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, String> {
+pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, Error> {
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Answer {
@@ -73,8 +73,9 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, String> {
         username: String,
         uid: String,
     }
-    let answer: Answer = serde_json::from_slice(answer)
-        .map_err(|error| format!("cannot parse the TokenReview response: {error}"))?;
+    let answer: Answer = serde_json::from_slice(answer).map_err(|error| {
+        Error::Provider(format!("cannot parse the TokenReview response: {error}"))
+    })?;
     let Status {
         authenticated,
         user,
@@ -82,8 +83,12 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, String> {
     } = answer.status;
     match (authenticated, error.as_str()) {
         (true, "") => {}
-        (_, "") => return Err("Kubernetes did not authenticate it".to_owned()),
-        (_, error) => return Err(format!("Kubernetes rejected it: {error}")),
+        (_, "") => {
+            return Err(Error::Bearer(
+                "Kubernetes did not authenticate it".to_owned(),
+            ));
+        }
+        (_, error) => return Err(Error::Bearer(format!("Kubernetes rejected it: {error}"))),
     }
     let parts: Vec<_> = user.username.split(':').collect();
     match parts.as_slice() {
@@ -94,10 +99,10 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, String> {
                 uid: user.uid,
             })
         }
-        _ => Err(format!(
+        _ => Err(Error::Bearer(format!(
             "it belongs to {:?}, which is not a service account",
             user.username
-        )),
+        ))),
     }
 }
 
@@ -121,9 +126,10 @@ pub fn service_account_endpoint(api: &HttpsEndpoint, account: &ServiceAccount) -
 ///
 /// # Errors
 /// When the answer cannot be parsed.
-pub fn service_name_annotation(answer: &[u8]) -> Result<Option<String>, String> {
-    let answer: Value = serde_json::from_slice(answer)
-        .map_err(|error| format!("its service account cannot be parsed: {error}"))?;
+pub fn service_name_annotation(answer: &[u8]) -> Result<Option<String>, Error> {
+    let answer: Value = serde_json::from_slice(answer).map_err(|error| {
+        Error::Provider(format!("its service account cannot be parsed: {error}"))
+    })?;
     let annotations = &answer["metadata"]["annotations"];
     let name = annotations[SERVICE_NAME].as_str().unwrap_or("");
     Ok((!name.is_empty()).then(|| name.to_owned()))

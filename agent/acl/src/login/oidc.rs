@@ -14,7 +14,7 @@ use url::form_urlencoded;
 use super::auth_method_config::{ConfigReader, HttpsEndpoint, Jwt, Remote, Source, verification};
 use super::client_assertion::SigningKey;
 use super::jwt::{Claims, audiences};
-use super::{BEARER_BYTES_MAX, meta_bytes};
+use super::{BEARER_BYTES_MAX, Error, meta_bytes};
 use crate::HIDDEN_SECRET;
 use agent_types::Secret;
 
@@ -284,10 +284,10 @@ impl Oidc {
         provider: &ProviderMetadata,
         redirect_uri: &str,
         secrets: &OidcSecrets,
-    ) -> Result<String, String> {
+    ) -> Result<String, Error> {
         let page = provider.authorization_endpoint.as_deref();
         let page = self.endpoint("authorization_endpoint", page)?;
-        let mut url = Url::parse(&page.url).map_err(|error| error.to_string())?;
+        let mut url = Url::parse(&page.url).map_err(|error| Error::Provider(error.to_string()))?;
         let scopes = self.scopes.iter().map(String::as_str);
         let scopes: Vec<_> = std::iter::once(OPENID)
             .chain(scopes.filter(|scope| *scope != OPENID))
@@ -317,7 +317,7 @@ impl Oidc {
     ///
     /// # Errors
     /// When the provider does not say so.
-    pub fn token_endpoint(&self, provider: &ProviderMetadata) -> Result<HttpsEndpoint, String> {
+    pub fn token_endpoint(&self, provider: &ProviderMetadata) -> Result<HttpsEndpoint, Error> {
         self.endpoint("token_endpoint", provider.token_endpoint.as_deref())
     }
 
@@ -328,16 +328,17 @@ impl Oidc {
     pub fn userinfo_endpoint(
         &self,
         provider: &ProviderMetadata,
-    ) -> Result<Option<HttpsEndpoint>, String> {
+    ) -> Result<Option<HttpsEndpoint>, Error> {
         let url = provider.userinfo_endpoint.as_deref();
         url.map(|url| self.endpoint("userinfo_endpoint", Some(url)))
             .transpose()
     }
 
-    fn endpoint(&self, name: &str, url: Option<&str>) -> Result<HttpsEndpoint, String> {
-        let url = url.ok_or_else(|| format!("{} has no {name}", self.provider.url))?;
+    fn endpoint(&self, name: &str, url: Option<&str>) -> Result<HttpsEndpoint, Error> {
+        let url =
+            url.ok_or_else(|| Error::Provider(format!("{} has no {name}", self.provider.url)))?;
         let endpoint = self.provider.with_url(url);
-        endpoint.map_err(|why| format!("its provider's {name}: {why}"))
+        endpoint.map_err(|why| Error::Provider(format!("its provider's {name}: {why}")))
     }
 
     /// The request that exchanges a code for an ID token. `assertion_id` is random.
@@ -386,21 +387,23 @@ impl Oidc {
     ///
     /// # Errors
     /// Why the ID token is not for this login.
-    pub fn check_id_token(&self, claims: &Claims, nonce: &Secret) -> Result<(), String> {
+    pub fn check_id_token(&self, claims: &Claims, nonce: &Secret) -> Result<(), Error> {
         let text = |name: &str| claims.get(name).and_then(Value::as_str);
         if text("nonce") != Some(nonce.0.as_str()) {
-            return Err("its nonce does not match this login".to_owned());
+            return Err(Error::Bearer(
+                "its nonce does not match this login".to_owned(),
+            ));
         }
         let audiences = audiences(claims);
         let client = self.client_id.as_str();
         if !audiences.contains(&client) || text("azp").is_some_and(|party| party != client) {
-            return Err(format!(
+            return Err(Error::Bearer(format!(
                 "its audience {audiences:?} does not include OIDCClientID {client:?}"
-            ));
+            )));
         }
         match claims.get("exp") {
             Some(Value::Number(_)) => Ok(()),
-            _ => Err("it has no expiration time (exp)".to_owned()),
+            _ => Err(Error::Bearer("it has no expiration time (exp)".to_owned())),
         }
     }
 }
@@ -419,15 +422,18 @@ impl TokenResponse {
     ///
     /// # Errors
     /// When it has no ID token.
-    pub fn parse(answer: &[u8]) -> Result<Self, String> {
+    pub fn parse(answer: &[u8]) -> Result<Self, Error> {
         #[derive(Deserialize)]
         struct Answer {
             id_token: Option<String>,
             access_token: Option<String>,
         }
-        let answer: Answer = serde_json::from_slice(answer)
-            .map_err(|error| format!("cannot parse the provider's response: {error}"))?;
-        let id_token = answer.id_token.ok_or("the provider sent no id_token")?;
+        let answer: Answer = serde_json::from_slice(answer).map_err(|error| {
+            Error::Provider(format!("cannot parse the provider's response: {error}"))
+        })?;
+        let id_token = answer
+            .id_token
+            .ok_or_else(|| Error::Provider("the provider sent no id_token".to_owned()))?;
         Ok(Self {
             id_token: Secret(id_token),
             access_token: Secret(answer.access_token.unwrap_or_default()),
@@ -439,10 +445,13 @@ impl TokenResponse {
 ///
 /// # Errors
 /// When the answer cannot be read or is about somebody else. Nothing is added then.
-pub fn add_userinfo(claims: &mut Claims, answer: &[u8]) -> Result<(), String> {
-    let more: Claims = serde_json::from_slice(answer).map_err(|error| error.to_string())?;
+pub fn add_userinfo(claims: &mut Claims, answer: &[u8]) -> Result<(), Error> {
+    let more: Claims =
+        serde_json::from_slice(answer).map_err(|error| Error::Provider(error.to_string()))?;
     if more.get("sub") != claims.get("sub") {
-        return Err("its subject does not match the ID token (sub)".to_owned());
+        return Err(Error::Provider(
+            "its subject does not match the ID token (sub)".to_owned(),
+        ));
     }
     claims.extend(more);
     Ok(())

@@ -74,9 +74,10 @@ pub(super) fn settings(more: &Value) -> Jwt {
 
 /// What becomes of a bearer token.
 pub(super) fn read(bearer: &str, keys: &[Key], settings: &Jwt) -> Result<Identity, JwtError> {
-    let head = JwtHeader::read(bearer, settings).map_err(JwtError::Bearer)?;
+    let refused = |error: Error| JwtError::Bearer(error.into());
+    let head = JwtHeader::read(bearer, settings).map_err(refused)?;
     let claims = head.claims(bearer, keys, settings, None, NOW)?;
-    identity_of(&claims, settings).map_err(JwtError::Bearer)
+    identity_of(&claims, settings).map_err(refused)
 }
 
 #[test]
@@ -169,7 +170,7 @@ fn key_set_yields_only_usable_keys() {
             "contains no RSA, P-256, P-384, P-521 or Ed25519 public key",
         ),
     ] {
-        let said = parse_jwks(bad.as_bytes()).unwrap_err();
+        let said = parse_jwks(bad.as_bytes()).unwrap_err().to_string();
         assert!(said.contains(why), "{said}");
     }
 }
@@ -282,7 +283,9 @@ fn auth_method_config_is_parsed_or_refused() {
             "Enterprise",
         ),
     ] {
-        let said = AuthMethodConfig::read(kind, &config).unwrap_err();
+        let said = AuthMethodConfig::read(kind, &config)
+            .unwrap_err()
+            .to_string();
         assert!(said.contains(why), "{config}: {said}");
     }
 }
@@ -361,12 +364,13 @@ fn token_reviews_are_parsed() {
         ),
         (json!({}), "did not authenticate it"),
     ] {
-        let said = answer(status).unwrap_err();
+        let said = answer(status).unwrap_err().to_string();
         assert!(said.contains(why), "{said}");
     }
     assert!(
         parse_token_review(b"<html>")
             .unwrap_err()
+            .to_string()
             .contains("cannot parse")
     );
     let api = HttpsEndpoint::read("https://k:6443/base/", "").unwrap();

@@ -12,9 +12,9 @@ pub(super) fn refusal(kind: Kind, object: &Value) -> Option<String> {
     let text = |field: &str| object[field].as_str().unwrap_or_default();
     match kind {
         Kind::Policies => Some(Rules::parse(text("Rules")).err()?.to_string()),
-        Kind::AuthMethods => {
-            AuthMethodConfig::read(text("Type"), &object["Config"].to_string()).err()
-        }
+        Kind::AuthMethods => AuthMethodConfig::read(text("Type"), &object["Config"].to_string())
+            .err()
+            .map(String::from),
         Kind::ConfigEntries | Kind::Intentions => {
             Some(entries::read(object.clone()).err()?.to_string())
         }

@@ -90,7 +90,7 @@ async fn show<A: Api>(
     kind: &str,
     name: &str,
 ) -> Result<Response, Error> {
-    entries::check_kind(kind).map_err(Error::internal)?;
+    entries::check_kind(kind).map_err(|error| Error::internal(error.to_string()))?;
     let query = Query::Entry {
         kind: kind.to_owned(),
         name: name.to_owned(),
@@ -113,7 +113,7 @@ async fn list<A: Api>(
 ) -> Result<Response, Error> {
     let params = &request.params;
     if !kind.is_empty() {
-        entries::check_kind(kind).map_err(Error::internal)?;
+        entries::check_kind(kind).map_err(|error| Error::internal(error.to_string()))?;
     }
     let filter = ResultFilter::from_params(params, &ANY)?;
     let kind = kind.to_owned();
@@ -132,7 +132,7 @@ async fn delete<A: Api>(
     name: &str,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
-    entries::check_kind(kind).map_err(Error::bad_request)?;
+    entries::check_kind(kind).map_err(|error| Error::bad_request(error.to_string()))?;
     let cas = match request.params.non_empty("cas") {
         Some(_) => request.params.number("cas")?,
         None => None,

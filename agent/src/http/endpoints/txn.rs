@@ -412,7 +412,7 @@ impl NodeOpBody {
             return Err("Must provide address if SkipNodeUpdate is not set".to_owned());
         }
         if writes {
-            agent_types::name::check("node name", &node.node)?;
+            agent_types::name::check("node name", &node.node).map_err(|error| error.to_string())?;
         }
         let id = match node.id.as_str() {
             "" => None,

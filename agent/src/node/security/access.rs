@@ -122,7 +122,7 @@ impl Authorizer {
         };
         // The state machine refuses a rule for a method that does not exist.
         let method = acl.method(&rule.auth_method)?;
-        check_binding_rule(method, rule).err()
+        check_binding_rule(method, rule).err().map(String::from)
     }
 
     /// Why a secondary datacenter refuses an ACL command, if it does.

@@ -162,7 +162,10 @@ async fn ask_pool(gossip: &Gossip, op: &KeyringOp) -> Vec<(String, Result<Vec<St
     let members = gossip.members().into_iter().filter(alive);
     let asked = members.map(|member| async move {
         let answers = gossip.change_keys_of(&member, op).await;
-        (member.name.clone(), answers)
+        (
+            member.name.clone(),
+            answers.map_err(|error| error.to_string()),
+        )
     });
     let mut answers: Vec<_> = futures::stream::iter(asked)
         .buffer_unordered(CONCURRENT_REQUESTS_MAX)

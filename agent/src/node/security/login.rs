@@ -125,7 +125,7 @@ impl Server {
             AuthMethodConfig::Jwt(jwt) => {
                 let unix_s = node.inner.env.clock.unix_ms() / 1000;
                 let claims = self.logins.verify(&https, jwt, bearer, unix_s).await?;
-                identity_of(&claims, jwt)
+                Ok(identity_of(&claims, jwt)?)
             }
             AuthMethodConfig::Oidc(_) => Err(
                 "its type is \"oidc\", which requires a browser login: use the web interface, or login -type=oidc"
@@ -152,7 +152,7 @@ impl Server {
             )));
         }
         let bound = apply_binding_rules(store.acl(), &method.name, identity, &config.datacenter);
-        let bound = bound.map_err(|why| refused(method, &why))?;
+        let bound = bound.map_err(|why| refused(method, &why.to_string()))?;
         if bound.is_empty() {
             return Err(Error::Denied("Permission denied".to_owned()));
         }

@@ -80,7 +80,7 @@ fn fuzzed_key_sets_and_reviews_never_panic() {
                 Ok(_) => "taken".to_owned(),
                 Err(refused) => refused.why(),
             },
-            Err(why) => why,
+            Err(why) => why.into(),
         };
         let reviewed = parse_token_review(bytes).map(|_| "reviewed");
         let named = service_name_annotation(bytes).map(|name| name.is_some());

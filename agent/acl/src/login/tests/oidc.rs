@@ -193,7 +193,11 @@ fn the_address_of_the_login_page_has_what_the_provider_needs() {
     let why = oidc(&json!({}))
         .unwrap()
         .login_page(&missing, "http://r", &secrets());
-    assert!(why.unwrap_err().contains("has no authorization_endpoint"));
+    assert!(
+        why.unwrap_err()
+            .to_string()
+            .contains("has no authorization_endpoint")
+    );
 }
 
 #[test]
@@ -243,7 +247,7 @@ fn an_id_token_is_for_this_client_and_this_login() {
         (json!({ "azp": "x" }), "does not include OIDCClientID"),
         (json!({ "exp": null }), "no expiration time"),
     ] {
-        let said = check(&claims).unwrap_err();
+        let said = check(&claims).unwrap_err().to_string();
         assert!(said.contains(why), "{claims}: {said}");
     }
 }
@@ -290,7 +294,7 @@ fn tokens_are_named_by_the_format_of_their_auth_method() {
     let why = name(Some("${value.nope}")).unwrap_err();
     let known = "auth_method_type, auth_method_name, value.name, value.missing";
     assert_eq!(
-        why,
+        why.to_string(),
         format!("TokenNameFormat: unknown variable value.nope; available: {known}")
     );
 }

@@ -52,7 +52,7 @@ impl Bed {
     }
 
     fn gives(&self, identity: &Identity) -> Result<Bindings, String> {
-        apply_binding_rules(self.0.acl(), METHOD, identity, "dc1")
+        apply_binding_rules(self.0.acl(), METHOD, identity, "dc1").map_err(String::from)
     }
 }
 
@@ -153,7 +153,7 @@ fn binding_rules_can_only_use_variables_of_their_auth_method() {
     let id = Uuid::from_u128(1);
     let check = |name: &str| check_binding_rule(&method(), &rule(id, "", "service", name));
     assert_eq!(check("a-${value.team}"), Ok(()));
-    let why = check("a-${value.nope}").unwrap_err();
+    let why = check("a-${value.nope}").unwrap_err().to_string();
     assert!(why.contains("refers to value.nope"), "{why}");
     assert!(why.ends_with("available: value.team"), "{why}");
     let of_kubernetes = AclMethod {
@@ -179,7 +179,7 @@ fn selectors_can_only_match_fields_that_identities_have() {
         assert_eq!(check(known), Ok(()), "{known}");
     }
     for unknown in ["other == x", "value.team.x == x", "list.groups == ops"] {
-        let why = check(unknown).unwrap_err();
+        let why = check(unknown).unwrap_err().to_string();
         let consuls = "invalid Binding Rule: Selector is invalid: ";
         assert!(why.starts_with(consuls), "{unknown}: {why}");
     }

@@ -80,7 +80,7 @@ pub(super) async fn preview<A: Api>(
     };
     let rules = template
         .render(&variables.name)
-        .map_err(Error::bad_request)?;
+        .map_err(|error| Error::bad_request(error.to_string()))?;
     let digest = Sha256::digest(rules.as_bytes());
     let id = Uuid::from_slice(&digest[..16]).unwrap_or_default();
     let policy = AclPolicy {

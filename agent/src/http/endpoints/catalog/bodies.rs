@@ -129,7 +129,8 @@ impl Registration {
                 "Must provide address if SkipNodeUpdate is not set",
             ));
         }
-        name::check("node name", &self.node).map_err(Error::bad_request)?;
+        name::check("node name", &self.node)
+            .map_err(|error| Error::bad_request(error.to_string()))?;
         let id = match self.id.as_str() {
             "" => None,
             text => Some(
@@ -180,7 +181,8 @@ impl ServiceBody {
         if self.service.is_empty() {
             return Err(Error::internal("Must provide service name with ID"));
         }
-        name::check("service name", &self.service).map_err(Error::bad_request)?;
+        name::check("service name", &self.service)
+            .map_err(|error| Error::bad_request(error.to_string()))?;
         let ports = read_ports(self.port, &self.ports).map_err(Error::bad_request)?;
         let tagged_addresses = self.taggedaddresses.into_iter().map(|(name, address)| {
             let AddressBody { address, port } = address;

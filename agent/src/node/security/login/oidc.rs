@@ -205,10 +205,10 @@ impl Logins {
         let wrong = |why: String| format!("the provider's ID token was rejected: {why}");
         let mut claims = verified.await.map_err(wrong)?;
         oidc.check_id_token(&claims, &secrets.nonce)
-            .map_err(wrong)?;
+            .map_err(|why| wrong(why.into()))?;
         if let Some(endpoint) = oidc.userinfo_endpoint(provider)? {
             let more = https.get_with_token(&endpoint, &sent.access_token).await;
-            let added = more.and_then(|more| add_userinfo(&mut claims, &more));
+            let added = more.and_then(|more| Ok(add_userinfo(&mut claims, &more)?));
             // As in Consul, the ID token alone is enough.
             if let Err(why) = added {
                 tracing::warn!(target: "acl", "cannot read the userinfo of an OIDC provider, using the ID token alone: auth_method={} error={why}", start.method);
@@ -218,7 +218,7 @@ impl Logins {
             let claims = serde_json::Value::Object(claims.clone());
             tracing::debug!(target: "acl", "OIDC provider response: auth_method={} claims={claims}", start.method);
         }
-        identity_of(&claims, &oidc.id_token)
+        Ok(identity_of(&claims, &oidc.id_token)?)
     }
 
     /// The keys and metadata of a provider.

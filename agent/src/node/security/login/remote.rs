@@ -129,7 +129,7 @@ impl HttpsClient {
         let answer: Result<_, agent_client::Error> = asked.await;
         let answer = answer
             .map_err(|error| format!("the provider rejected the authorization code: {error}"))?;
-        TokenResponse::parse(&answer.body)
+        Ok(TokenResponse::parse(&answer.body)?)
     }
 
     /// Fetches what an access token gives access to.
