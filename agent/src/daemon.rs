@@ -22,6 +22,7 @@ mod auto_reload;
 mod banner;
 mod exit_deadline;
 mod files;
+mod image_variables;
 mod lifecycle;
 mod owner;
 mod reaper;
@@ -125,6 +126,7 @@ pub(crate) fn run(
             format!("gRPC is disabled, because {address} is in use: choose a port with -grpc-port");
         loaded.warnings.push(warning);
     }
+    loaded.warnings.extend(image_variables::warnings(variable));
     let config = loaded.config;
     if reaper::is_needed(&flags, &config) {
         return Ok(reaper::run()?);
