@@ -38,7 +38,7 @@ FROM ${AGENT_IMAGE} AS agent-files
 FROM ${CONSUL_BASE} AS consul
 # The IDs are those of Consul's image, so that mounted files keep their owner.
 RUN apt-get update && \
-    apt-get install -y --no-install-recommends ca-certificates curl iproute2 jq wget && \
+    apt-get install -y --no-install-recommends ca-certificates curl dumb-init iproute2 jq wget && \
     rm -rf /var/lib/apt/lists/* && \
     groupadd --non-unique --gid 1000 consul && \
     useradd --non-unique --system --uid 100 --gid consul --home-dir /consul consul && \
@@ -49,5 +49,6 @@ COPY --from=agent-files /usr/share/doc/consulcluster /usr/share/doc/consulcluste
 COPY deploy/consul-entrypoint /usr/local/bin/docker-entrypoint.sh
 VOLUME /consul/data
 EXPOSE 8300 8301 8301/udp 8302 8302/udp 8500 8600 8600/udp
-ENTRYPOINT ["docker-entrypoint.sh"]
+# Script checks and health checks leave orphans, which process 1 must reap.
+ENTRYPOINT ["dumb-init", "--", "docker-entrypoint.sh"]
 CMD ["agent", "-dev", "-client", "0.0.0.0"]
