@@ -244,6 +244,16 @@ push-images:
 	$(PROFILED) $(RELEASE_PROGRAMS)
 	deploy/images push
 
+# CONSUL_BASE replaces the base image, such as with one from debootstrap.
+.PHONY: test-containers
+test-containers: ## Test the consul image with Docker: Testcontainers, public Compose files and the Compose sample
+	$(CARGO) build $(PROGRAMS)
+	deploy/image-context target/debug/agent target/image/agent-test
+	docker build --tag localhost/agent:test --file deploy/agent.Dockerfile target/image/agent-test
+	docker build --tag localhost/consul:test --target consul --build-arg AGENT_IMAGE=localhost/agent:test \
+	    $(if $(CONSUL_BASE),--build-arg CONSUL_BASE=$(CONSUL_BASE)) .
+	tests/containers/run localhost/consul:test
+
 # The programs come first: without the tools for them, nothing else takes time.
 release:
 	@tests/setup build
