@@ -110,7 +110,7 @@ test-local: prepare
 	CARGO=$(CARGO) $(TIMED) step "build release 0.3.0" tests/releases/build 0.3.0
 	tests/simulation/bugs/run check
 	$(call needs,test test-all test-kube,nice -n 19 tests/kube/testbed tools >/dev/null 2>&1 &)
-	$(CARGO) test --workspace --locked --tests $(RUNNER) -- $(TEST_OPTIONS)
+	$(CARGO) test --workspace --locked --tests $(RUNNER) -- $(TEST_OPTIONS) $$(tests/skipped $(TEST_OPTIONS))
 
 # KUBE_TESTS is passed on to the tests: KUBE_TESTS=admission runs those whose name holds it.
 test-kube: prepare

@@ -93,9 +93,7 @@ fn envoy_reaches_its_agent_through_a_unix_socket_and_gets_the_tls_versions_of_th
 #[test]
 #[ignore = "needs CONSUL=PATH"]
 fn a_bootstrap_of_consuls_command_works() {
-    if consul_binary().is_none() {
-        return println!("skipped: set CONSUL to the path of a Consul binary");
-    }
+    consul_binary().expect("set CONSUL to the path of a Consul binary");
     let mut mesh = Mesh::new();
     let settings = "connect { enabled = true }\nports { grpc = 8502 }";
     mesh.cluster["A"].start(&["-server", "-bootstrap", "-hcl", settings]);
