@@ -1,30 +1,4 @@
-# make demo     builds both programs and forms a cluster on this machine by the whole manual bootstrap
-# make test     installs what the tests need, runs every kind of test, and prints what each step and test program took
-# make test-local  all of them but the next
-# make test-kube   the end-to-end tests, on a Kubernetes of their own (kind where there is Docker, else tests/kube/bare)
-# make test-all    `make lint test`, and what repeats or varies: ignored tests, more seeds, three nodes, `cargo doc`
-# make soak     repeats what is random: simulated clusters (SEEDS=1000), faults on real processes (ROUNDS=50 short ones,
-#               LONG_ROUNDS=10 of a minute), old bugs put back
-# make soak SEED=N  runs the simulated clusters of one seed again
-# make old-bugs    a part of it: puts old bugs back and checks that the simulation finds them
-# make bench    measures this project beside etcd, and writes the table into docs/reference/benchmarks.md; CONSUL=PATH also beside that
-#               program of Consul; BENCH=cluster, core, million, dns, catalog or secure prints one part, and BENCH=large,
-#               production, mesh, agents or kube those that have a table of their own; CONSUL_NOTE=TEXT says beside the
-#               figures how that Consul differs from a release
-# make profile  finds out which code servers run: `make images` then builds faster programs that need less memory. It takes
-#               a quarter of an hour, is for this machine's kind, and is worth repeating after changes of dependencies
-# make screenshots  takes the pictures of the documentation anew, with Chromium
-# make compare CONSUL=PATH  asks a consul program and the agent the same, and prints where they differ; GROUP=random SEED=N again;
-#               GROUP="kv acl" only these files of tests/compare/requests
-# make compare-migration CONSUL=PATH  copies a cluster of that consul program with `agent migrate`, and prints the times
-# make lint     checks format, lints, scripts and generated files; a part of `make verify`
-# make verify   checks all that `make lint` does, docs, dependencies and workflows; changes no file
-# make fix      corrects what `make lint` finds, where that can be done automatically
-# make sbom     lists what is in the programs: CycloneDX files in target/sbom
-# make images   builds the images that the chart names; REGISTRY=ghcr.io/me those of another registry
-# make push-images  pushes them, too
-# make release  builds all other files of a release, in target/dist: manifest, chart, packages and archives of static programs
-# make advisories  checks dependencies against the advisory database, and fails where that cannot be fetched
+# `make help` lists the targets.
 
 CARGO ?= cargo
 SEEDS ?= 200
@@ -68,11 +42,18 @@ export PROPTEST_RNG_SEED ?= $(if $(filter test-all,$(MAKECMDGOALS)),$(shell date
 
 # The steps share the target directory and the cores.
 .NOTPARALLEL:
-.PHONY: screenshots demo prepare docs test test-all test-local test-kube lint bench compare verify fix soak old-bugs advisories try-advisories workflows \
-    sbom images push-images release compare-migration profile
+.DEFAULT_GOAL := demo
+.PHONY: help screenshots demo prepare docs test test-all test-local test-kube lint bench compare verify fix soak old-bugs advisories try-advisories workflows \
+    sbom images push-images release compare-migration profile test-containers
+
+## Lists the targets
+help:
+	@awk '/^## / { text[n++] = substr($$0, 4); next } \
+	    n { sub(/:.*/, ""); for (i = 0; i < n; i++) printf "%-18s %s\n", i ? "" : $$0, text[i]; n = 0 }' $(MAKEFILE_LIST)
 
 # In a terminal it goes on until Ctrl-C, so that one can kill agents and watch. Otherwise it ends by itself.
 # With the profile of the tests: whichever runs second finds most of its work done.
+## Builds both binaries, and forms a cluster on this machine by the manual bootstrap
 demo:
 	@tests/setup build
 	$(CARGO) build $(PROGRAMS)
@@ -91,6 +72,7 @@ prepare:
 	@$(TIMED) step "set-up" tests/setup build $(call needs,lint verify test-all,lint) \
 	    $(call needs,test test-all test-local bench,local) $(call needs,test test-all test-kube,kube) $(call needs,test-all,programs)
 
+## Installs what the tests need, runs each kind of test, and prints the time of each step
 test: test-local test-kube
 	@$(TIMED) table
 
@@ -99,11 +81,13 @@ test-all: TEST_OPTIONS := --include-ignored --skip=make_the_
 test-all: KUBE_NODES := 3
 test-all: export SEEDS := 5
 test-all: export KILLS := 200
+## `lint`, `docs` and `test`, with the variants: ignored tests, more seeds, three nodes
 test-all: lint docs test
 
 # The programs come first: tests of real processes start them from target/debug. Examples in documentation are no tests here,
 # and looking for them takes a minute: hence `--tests`.
 # If test-kube follows, its Kubernetes is installed while these tests wait. test-kube repeats an attempt that failed.
+## The part of `test` that needs no Kubernetes
 test-local: prepare
 	$(TIMED) step "build programs" $(CARGO) build $(PROGRAMS)
 	$(TIMED) step "build tests" $(CARGO) test --workspace --locked --tests --no-run
@@ -112,7 +96,8 @@ test-local: prepare
 	$(call needs,test test-all test-kube,nice -n 19 tests/kube/testbed tools >/dev/null 2>&1 &)
 	$(CARGO) test --workspace --locked --tests $(RUNNER) -- $(TEST_OPTIONS) $$(tests/skipped $(TEST_OPTIONS))
 
-# KUBE_TESTS is passed on to the tests: KUBE_TESTS=admission runs those whose name holds it.
+## The end-to-end tests, on kind or, without Docker, on tests/kube/bare
+## KUBE_TESTS=admission: only tests with this in their name
 test-kube: prepare
 	$(CARGO) build $(PROGRAMS)
 	$(TIMED) step "install Kubernetes" tests/kube/testbed tools
@@ -123,10 +108,15 @@ test-kube: prepare
 	    $(TEST_OPTIONS) $(KUBE_TESTS); \
 	    code=$$?; tests/kube/testbed down; exit $$code
 
+## Records a profile for 15 minutes, with which `images` builds faster binaries for this kind of machine
 profile:
 	deploy/release/profile
 
 # The programs as `cargo install` builds them. BENCH=kube makes a Kubernetes of its own.
+## Measures beside etcd, and writes the tables of docs/reference/benchmarks.md
+## CONSUL=PATH: also beside that Consul binary; CONSUL_NOTE=TEXT: how it differs from a release
+## BENCH=cluster, core, million, dns, catalog or secure: prints one part
+## BENCH=large, production, mesh, agents or kube: writes a table of its own
 bench: prepare
 	$(RELEASE) $(RELEASE_PROGRAMS)
 	$(RELEASE) -p tests --bin bench --bin bench-limit
@@ -135,6 +125,7 @@ bench: prepare
 	    tests/kube/testbed run target/release/bench; \
 	code=$$?; tests/kube/testbed down; exit $$code
 
+## Takes the screenshots of the manual again, with Chromium
 screenshots:
 	$(CARGO) build $(PROGRAMS)
 	cd agent/ui && npm ci --silent
@@ -142,16 +133,21 @@ screenshots:
 	cd agent/ui && SERVERS=http://127.0.0.1:8500 node --test screenshots.js; \
 	    code=$$?; cd ../..; target/debug/operator local destroy --yes --dir $(DEMO_DIR); exit $$code
 
+## Sends the same requests to the agent and to CONSUL=PATH, and prints the differences
+## GROUP="kv acl": only these files of tests/compare/requests; GROUP=random SEED=N: one seed again
 compare:
 	$(CARGO) build $(PROGRAMS) --bin compare
 	CONSUL="$(CONSUL)" target/debug/compare $(GROUP)
 
+## Copies a cluster of CONSUL=PATH with `agent migrate`, and prints the times
 compare-migration:
 	$(CARGO) build $(PROGRAMS)
 	CONSUL="$(CONSUL)" tests/migrate-from-consul
 
 # With openraft's check of its own state, which the profile turns off for the other tests.
 CHECKED := --config profile.dev.package.validit.debug-assertions=true
+## Repeats what is random: simulated clusters, faults on real processes, `old-bugs`
+## SEEDS=200 of each scenario, ROUNDS=50 short faults, LONG_ROUNDS=10 of a minute; SEED=N: one seed again
 soak:
 	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked --profile soak --test simulation -- --nocapture
 ifndef SEED
@@ -162,11 +158,12 @@ ifndef SEED
 	$(MAKE) --no-print-directory old-bugs
 endif
 
-# Puts old bugs back into a copy of the sources: the simulation must find each of them.
+## Puts old bugs back into a copy of the sources: the simulation must find each of them
 old-bugs:
 	CARGO=$(CARGO) tests/simulation/bugs/run
 
 # Needs no tool that would have to be compiled first.
+## Checks format, lints, scripts and generated files
 lint: prepare
 	$(CARGO) fmt --all --check
 	tests/lint-scripts
@@ -182,15 +179,18 @@ lint: prepare
 	@REGISTRY= deploy/install-manifest | diff -u $(MANIFEST) -
 	@deploy/release/version >/dev/null
 
+## Builds the API documentation, and fails on warnings
 docs: prepare
 	RUSTDOCFLAGS="-D warnings" $(TIMED) step "docs" $(CARGO) doc --workspace --no-deps --locked
 
+## `lint` and `docs`, and checks dependencies and workflows; changes no file
 verify: lint docs
 	@command -v cargo-deny >/dev/null || $(CARGO) install --locked cargo-deny
 	$(CARGO) fetch --locked
 	cargo-deny --offline check licenses bans sources
 	@$(MAKE) --no-print-directory workflows try-advisories
 
+## Corrects what `lint` finds, where that is possible
 fix:
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged
@@ -219,12 +219,13 @@ try-advisories:
 	    echo "verify: advisories were NOT checked, for their database cannot be had: $${why:-nothing in $(ADVISORIES_WITHIN) s}"; \
 	fi
 
-# Needs the network: fetches the advisory database.
+## Checks dependencies against the advisory database, and fails if that cannot be fetched
 advisories:
 	cargo-deny --config $(DENY_CONFIG) fetch db
 	$(ADVISORIES)
 
 # A file for each program's package, of what is linked into it. Tests and what only builds need is not in it.
+## Lists what is linked into the binaries: CycloneDX files in target/sbom
 sbom:
 	@command -v cargo-cyclonedx >/dev/null || $(CARGO) install --locked cargo-cyclonedx
 	$(CARGO) fetch --locked
@@ -236,17 +237,19 @@ sbom:
 	@rm -f agent/*/*.cdx.json tests/*.cdx.json
 	@ls target/sbom/*
 
+## Builds the images; REGISTRY=ghcr.io/me: with the names of another registry
 images:
 	$(PROFILED) $(RELEASE_PROGRAMS)
 	deploy/images
 
+## Builds and pushes the images
 push-images:
 	$(PROFILED) $(RELEASE_PROGRAMS)
 	deploy/images push
 
 # CONSUL_BASE replaces the base image, such as with one from debootstrap.
-.PHONY: test-containers
-test-containers: ## Test the consul image with Docker: Testcontainers, public Compose files and the Compose sample
+## Tests the consul image with Docker: Testcontainers, public Compose files, the Compose sample
+test-containers:
 	$(CARGO) build $(PROGRAMS)
 	deploy/image-context target/debug/agent target/image/agent-test
 	docker build --tag localhost/agent:test --file deploy/agent.Dockerfile target/image/agent-test
@@ -255,6 +258,7 @@ test-containers: ## Test the consul image with Docker: Testcontainers, public Co
 	tests/containers/run localhost/consul:test
 
 # The programs come first: without the tools for them, nothing else takes time.
+## Builds the other files of a release in target/dist: manifest, chart, packages, archives
 release:
 	@tests/setup build
 	deploy/release/version $(TAG)
