@@ -81,7 +81,7 @@ pub struct QueryService {
     pub node_meta: BTreeMap<String, String>,
     /// Required service metadata.
     pub service_meta: BTreeMap<String, String>,
-    /// Stored but without effect.
+    /// Whether the query returns mesh-capable instances, as with `?connect=true`.
     pub connect: bool,
 }
 
