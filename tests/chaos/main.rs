@@ -6,7 +6,7 @@
 //! and ready must mean writable. The results of the clients must be linearizable, and all servers must end with one state.
 //!
 //! `ROUNDS` is the number of rounds (default 3), and `FAULT_SECONDS` how long their faults last (default: up to 3 s).
-//! `SEED` chooses the faults, but not their exact times. Needs root, `ip` and `strace`.
+//! `SEED` chooses the faults, but not their exact times. Needs `ip`, `strace`, and root or user namespaces.
 
 mod clients;
 mod cluster;
@@ -47,15 +47,19 @@ fn main() {
     }
     if std::env::var_os(IN_NAMESPACE_VARIABLE).is_none() {
         let program = std::env::current_exe().expect("this program has a path");
-        let error = Command::new("unshare")
+        let mut command = Command::new("unshare");
+        if !rustix::process::geteuid().is_root() {
+            command.args(["--user", "--map-root-user"]);
+        }
+        let error = command
             .args(["--net", "--mount", "--"])
             .arg(program)
             .env(IN_NAMESPACE_VARIABLE, "1")
             .exec();
-        panic!("cannot run unshare (this test needs root): {error}");
+        panic!("cannot run unshare (Debian: util-linux): {error}");
     }
     // A private /run/netns, because the names of namespaces are files there.
-    let _names = SmallDisk::mount("/run/netns".as_ref(), 1);
+    let _names = SmallDisk::mount("/run".as_ref(), 1);
     tests::checker_self_test();
     net::create(SERVERS);
     let number = |name| Some(std::env::var(name).ok()?.parse().expect("a number"));

@@ -38,7 +38,7 @@ pub use kube::{
 };
 pub use large_catalog::LargeCatalog;
 pub use load::{Load, WriteResults, write_until_accepted};
-pub use own_network::{in_own_network, ip};
+pub use own_network::{as_root, in_own_network, ip};
 pub use process::{Line, Process, Signal};
 pub use raft_rules::{RaftRules, Source, Violation};
 pub use registers::{Op, PendingOp, Registers, checker_self_test};

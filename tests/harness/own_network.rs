@@ -18,6 +18,25 @@ pub fn ip(arguments: &str) {
     );
 }
 
+/// For tests that mount file systems or trace processes. Returns true for root. For another user, it runs the current test
+/// again as root of a user namespace, as [`in_own_network`] does, and returns false when it has passed there.
+///
+/// # Panics
+/// If the test fails there, or if the kernel allows no unprivileged user namespaces.
+#[track_caller]
+#[must_use]
+pub fn as_root() -> bool {
+    if rustix::process::geteuid().is_root() && std::env::var_os(INSIDE).is_none() {
+        return true;
+    }
+    let thread = std::thread::current();
+    in_own_network(
+        thread
+            .name()
+            .expect("libtest names a thread after its test"),
+    )
+}
+
 /// Runs the test with this name again, in a process with a network and mounts of its own. Returns true in that process,
 /// where loopback is the only interface, and false when the test has passed there.
 ///
@@ -36,7 +55,7 @@ pub fn in_own_network(test: &str) -> bool {
     command.args(["--net", "--mount", "--"]);
     command.arg(std::env::current_exe().expect("this program has a path"));
     command
-        .args(["--exact", test, "--nocapture"])
+        .args(["--exact", test, "--nocapture", "--include-ignored"])
         .env(INSIDE, test);
     let output = command.output();
     let output = output.unwrap_or_else(|e| panic!("cannot run unshare (Debian: util-linux): {e}"));

@@ -12,7 +12,7 @@ const WRITES: &str = "pwrite64,fallocate,ftruncate,?rename,?renameat,renameat2,?
 /// Longer than any test.
 const STALL_TIME: Duration = Duration::from_secs(1800);
 
-/// Delays the disk calls of one process until it is dropped. Needs `strace`, and the permission to trace.
+/// Delays the disk calls of one process until it is dropped. Needs `strace`, and [`crate::as_root`].
 ///
 /// Drop it before that process: a traced one cannot be waited for.
 pub struct SlowDisk {

@@ -3,7 +3,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A tmpfs of a given size, mounted on a folder. Needs root. It is unmounted when dropped.
+/// A tmpfs of a given size, mounted on a folder. Needs root: see [`crate::as_root`]. It is unmounted when dropped.
 pub struct SmallDisk {
     folder: PathBuf,
 }

@@ -236,6 +236,9 @@ fn agents_without_a_cluster_say_what_they_wait_for() {
 
 #[test]
 fn a_server_with_a_full_disk_is_unhealthy_until_there_is_space() {
+    if !tests::as_root() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let disk = SmallDisk::mount(&cluster["C"].data, 64);
     cluster.form();

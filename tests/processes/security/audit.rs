@@ -147,6 +147,9 @@ fn records_say_who_did_what_and_have_no_secrets() {
 
 #[test]
 fn full_disk_loses_counted_records_and_no_request() {
+    if !tests::as_root() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let disk = SmallDisk::mount(&cluster.path("logs"), 1);
     let path = cluster.path("logs/audit.json");

@@ -43,6 +43,9 @@ fn wait_until_ready(agent: &Agent) {
 
 #[test]
 fn a_leader_with_a_full_disk_hands_over_and_recovers_when_there_is_room() {
+    if !tests::as_root() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let disk = small_disk(&cluster, "A", 64);
     cluster.form();
@@ -87,6 +90,9 @@ fn a_leader_with_a_full_disk_hands_over_and_recovers_when_there_is_room() {
 
 #[test]
 fn a_server_killed_with_a_full_disk_loses_no_write() {
+    if !tests::as_root() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let disk = small_disk(&cluster, "B", 64);
     cluster.form();
@@ -112,6 +118,9 @@ fn a_server_killed_with_a_full_disk_loses_no_write() {
 
 #[test]
 fn the_only_server_refuses_writes_and_answers_reads_until_there_is_room() {
+    if !tests::as_root() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let disk = small_disk(&cluster, "A", 24);
     cluster["A"].start(&["-server", "-bootstrap"]);
@@ -155,6 +164,9 @@ fn the_only_server_refuses_writes_and_answers_reads_until_there_is_room() {
 /// The log grows with every write, and the state does not.
 #[test]
 fn a_value_that_is_overwritten_does_not_fill_a_small_disk() {
+    if !tests::as_root() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let _disk = small_disk(&cluster, "A", 64);
     cluster["A"].start(&["-server", "-bootstrap"]);
@@ -181,6 +193,9 @@ fn a_value_that_is_overwritten_does_not_fill_a_small_disk() {
 /// More concurrent writes than the last segment has room for: Raft has accepted some that still wait for the disk.
 #[test]
 fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
+    if !tests::as_root() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let disk = small_disk(&cluster, "A", 24);
     cluster["A"].start(&["-server", "-bootstrap"]);

@@ -144,6 +144,9 @@ fn a_server_without_any_descriptor_says_so_and_recovers() {
 
 #[test]
 fn a_server_without_inodes_says_so_and_recovers() {
+    if !tests::as_root() {
+        return;
+    }
     let mut cluster = Cluster::new();
     let data = cluster["A"].data.clone();
     let _disk = SmallDisk::mount(&data, 64);

@@ -34,6 +34,9 @@ fn wait_for_status(agent: &Agent, code: i32, part: &str) {
 
 #[test]
 fn a_stall_during_a_vote_is_named_as_such_and_fails_no_liveness_probe() {
+    if !tests::as_root() {
+        return;
+    }
     let cluster = Cluster::formed();
     cluster.make_leader("A", &SERVERS);
     let stall = SlowDisk::stall(cluster["B"].pid());
@@ -74,6 +77,9 @@ fn a_stall_during_a_vote_is_named_as_such_and_fails_no_liveness_probe() {
 fn requests_that_wait_for_the_disk_hold_up_neither_gossip_nor_other_requests() {
     const KEY: &str = "-encrypt=pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
     const NEW_KEY: &str = r#"{"Key": "HS5lJ+XuTlYKWaeGYyG+/A0MHPbMZJVpVw9mzKQmQ2Y="}"#;
+    if !tests::as_root() {
+        return;
+    }
     const ACL: &str =
         r#"-hcl=acl { enabled = true default_policy = "allow" enable_token_persistence = true }"#;
     let mut cluster = Cluster::new();
@@ -97,6 +103,9 @@ fn requests_that_wait_for_the_disk_hold_up_neither_gossip_nor_other_requests() {
 
 #[test]
 fn sigterm_and_a_leave_end_an_agent_whose_disk_is_stalled() {
+    if !tests::as_root() {
+        return;
+    }
     let mut cluster = Cluster::new();
     for name in ["A", "B"] {
         cluster[name].start(&[

@@ -11,6 +11,9 @@ const PAUSE: Duration = Duration::from_secs(40);
 
 #[test]
 fn a_pause_of_all_disks_is_survived_and_the_operator_changes_nothing() {
+    if !tests::as_root() {
+        return;
+    }
     let cluster = LocalCluster::new("{}");
     let sample = std::fs::read_to_string(source_path("deploy/samples/three-servers.yaml"));
     let demo = sample
