@@ -19,7 +19,10 @@ const POD: &str = "10.0.0.1";
 #[test]
 fn applications_reach_the_mesh_without_upstreams() {
     let is_root = rustix::process::geteuid().is_root();
-    assert!(is_root, "only root can run the application as a second user");
+    assert!(
+        is_root,
+        "only root can run the application as a second user"
+    );
     if !in_own_network("transparent::applications_reach_the_mesh_without_upstreams") {
         return;
     }

@@ -1,7 +1,7 @@
 //! The web interface, in a real browser. The pages' own tests are in `agent/ui/tests/`; this starts clusters for them.
 //!
 //! Files that end in `.acl.test.js` get a server with ACLs, and those that end in `.outage.test.js` a cluster of their own,
-//! because they kill its servers.
+//! because they kill its servers. Tests that are declared with `variant` run only with `--include-ignored`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -84,6 +84,7 @@ fn browse(cluster: &Cluster, servers: &[&str], files: &[PathBuf]) {
         let shown: Vec<_> = servers.iter().map(|name| show(name)).collect();
         shown.join(" ")
     };
+    let with_variants = std::env::args().any(|argument| argument == "--include-ignored");
     run(Command::new("node")
         .args(["--test", "--test-reporter=spec"])
         .args(files)
@@ -94,6 +95,7 @@ fn browse(cluster: &Cluster, servers: &[&str], files: &[PathBuf]) {
         .env("PIDS", list(&|name| cluster[name].pid().to_string()))
         .env("TOKEN", MANAGEMENT_TOKEN)
         .env("MANUAL", MANUAL)
+        .envs((!with_variants).then_some(("MAIN_PATHS", "1")))
         .current_dir(SOURCES.path()));
 }
 

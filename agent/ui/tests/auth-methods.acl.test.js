@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { generateKeyPairSync, randomUUID } from "node:crypto";
 import { test } from "node:test";
-import { api, assertAccessible, management, openLoggedIn } from "./browser.js";
+import { api, assertAccessible, management, openLoggedIn, variant } from "./browser.js";
 
 const asManager = { token: management };
 
@@ -54,7 +54,7 @@ test("an auth method for JWT is created, changed and deleted", async (context) =
   assert.ok(!left.some((/** @type {{Name: string}} */ one) => one.Name === name));
 });
 
-test("errors of the Kubernetes settings stand at their fields", async (context) => {
+variant("errors of the Kubernetes settings stand at their fields", async (context) => {
   const page = await openLoggedIn(context, "dc1/acls/auth-methods?create=1");
   await page.getByLabel("Name", { exact: true }).fill(`kubernetes-${randomUUID()}`);
   await page.getByLabel("Kubernetes API server").fill("https://127.0.0.1:6443");
@@ -71,7 +71,7 @@ test("errors of the Kubernetes settings stand at their fields", async (context) 
   await page.locator("#method-name-error").getByText("already exists").waitFor();
 });
 
-test("binding rules are added, changed and deleted", async (context) => {
+variant("binding rules are added, changed and deleted", async (context) => {
   const name = `rules-${randomUUID()}`;
   await api("PUT", "/v1/acl/auth-method", { Name: name, Type: "jwt", Config: settings() }, asManager);
   const page = await openLoggedIn(context, `dc1/acls/auth-methods/${name}`);

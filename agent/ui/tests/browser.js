@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import { accessSync, constants } from "node:fs";
 import { delimiter, join } from "node:path";
-import { after, before } from "node:test";
+import { after, before, test as nodeTest } from "node:test";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
@@ -36,6 +36,15 @@ assert.ok(servers[0], "SERVERS names no address");
 
 /** The secret of a token that may do everything. */
 export const management = process.env.TOKEN ?? "";
+
+/**
+ * A test that is not the main path through its page. `make test` leaves these out, by setting `MAIN_PATHS`.
+ * @param {string} name
+ * @param {(test: import("node:test").TestContext) => Promise<void> | void} body
+ */
+export function variant(name, body) {
+  return nodeTest(name, { skip: process.env.MAIN_PATHS ? "make test-all" : false }, body);
+}
 
 /** @type {import("playwright-core").Browser} */
 let browser;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, assertAccessible, open } from "./browser.js";
+import { api, assertAccessible, open, variant } from "./browser.js";
 
 const token = process.env.TOKEN;
 const NODE = "catalog-acl-test";
@@ -54,7 +54,7 @@ async function limited(context, Name, Rules) {
   return made.SecretID;
 }
 
-test("a limited token lands on the services, and is told which permission it lacks", async (context) => {
+variant("a limited token lands on the services, and is told which permission it lacks", async (context) => {
   const Node = `${NODE}-limited`;
   await api(
     "PUT",
@@ -80,7 +80,7 @@ test("a limited token lands on the services, and is told which permission it lac
   }
 });
 
-test("the topology tells the default policy from a wildcard intention that denies too", async (context) => {
+variant("the topology tells the default policy from a wildcard intention that denies too", async (context) => {
   const Node = `${NODE}-mesh`;
   const proxy = { DestinationServiceName: "caller", Upstreams: [{ DestinationName: "callee", LocalBindPort: 1 }] };
   const sidecar = { Kind: "connect-proxy", Service: "caller-proxy", Port: 1, Proxy: proxy };

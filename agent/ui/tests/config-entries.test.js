@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, assertAccessible, open, waitForCursor, waitForValue } from "./browser.js";
+import { api, assertAccessible, open, variant, waitForCursor, waitForValue } from "./browser.js";
 
 const HOSTILE = [
   "ct <b onclick=alert(1)>&amp;\"'",
@@ -94,7 +94,7 @@ test("an entry is created in the form, changed as JSON, and deleted", async (con
   );
 });
 
-test("the form keeps the fields that it does not show", async (context) => {
+variant("the form keeps the fields that it does not show", async (context) => {
   await clean("service-resolver/ct-keeps");
   const entry = {
     Kind: "service-resolver",
@@ -126,7 +126,7 @@ test("the form keeps the fields that it does not show", async (context) => {
   });
 });
 
-test("names that objects have from the start are names as any other", async (context) => {
+variant("names that objects have from the start are names as any other", async (context) => {
   await clean("service-resolver/ct-proto");
   const page = await open(context, "dc1/config/create?kind=service-resolver&name=ct-proto");
   await page.getByRole("button", { name: "Add subset" }).click();
@@ -143,7 +143,7 @@ test("names that objects have from the start are names as any other", async (con
   await page.getByRole("heading", { name: "New config entry" }).waitFor();
 });
 
-test("nobody overwrites what a colleague has saved meanwhile", async (context) => {
+variant("nobody overwrites what a colleague has saved meanwhile", async (context) => {
   const entry = { Kind: "service-defaults", Name: "ct-both", Protocol: "http" };
   await put({ ...entry, ExternalSNI: "first.example.com" });
   const page = await open(context, "dc1/config/service-defaults/ct-both");
@@ -169,7 +169,7 @@ test("nobody overwrites what a colleague has saved meanwhile", async (context) =
   await waitForValue(name, "theirs.example.com");
 });
 
-test("the result of a save is not taken for that of the next one", async (context) => {
+variant("the result of a save is not taken for that of the next one", async (context) => {
   await put({ Kind: "service-defaults", Name: "ct-twice", Protocol: "http" });
   const page = await open(context, "dc1/config/service-defaults/ct-twice");
   await page.getByRole("button", { name: "Save" }).click();
@@ -183,7 +183,7 @@ test("the result of a save is not taken for that of the next one", async (contex
   await saved.waitFor();
 });
 
-test("an entry that is deleted while one edits it is not lost", async (context) => {
+variant("an entry that is deleted while one edits it is not lost", async (context) => {
   await put({ Kind: "service-defaults", Name: "ct-deleted", Protocol: "http" });
   const page = await open(context, "dc1/config/service-defaults/ct-deleted");
   await page.getByRole("textbox", { name: "External SNI" }).fill("mine.example.com");
@@ -195,7 +195,7 @@ test("an entry that is deleted while one edits it is not lost", async (context) 
   assert.equal((await read("service-defaults", "ct-deleted")).ExternalSNI, "mine.example.com");
 });
 
-test("JSON with an error is not sent, and the cursor goes to the error", async (context) => {
+variant("JSON with an error is not sent, and the cursor goes to the error", async (context) => {
   await put({ Kind: "service-defaults", Name: "ct-json", Protocol: "http" });
   const page = await open(context, "dc1/config/service-defaults/ct-json");
   await page.getByRole("button", { name: "JSON", exact: true }).click();
@@ -218,7 +218,7 @@ test("JSON with an error is not sent, and the cursor goes to the error", async (
   assert.equal((await read("service-defaults", "ct-json")).Protocol, "tcp");
 });
 
-test("errors of the agent stand at their fields", async (context) => {
+variant("errors of the agent stand at their fields", async (context) => {
   await clean("service-splitter/ct-errors");
   await put({ Kind: "service-defaults", Name: "ct-errors", Protocol: "http" });
   await put({ Kind: "service-splitter", Name: "ct-errors", Splits: [{ Weight: 100 }] });
@@ -233,7 +233,7 @@ test("errors of the agent stand at their fields", async (context) => {
   await assertAccessible(page);
 });
 
-test("an entry that others need is not deleted, and the page says why", async (context) => {
+variant("an entry that others need is not deleted, and the page says why", async (context) => {
   await clean("service-splitter/ct-needed", "service-resolver/ct-needed");
   await put({ Kind: "service-defaults", Name: "ct-needed", Protocol: "http" });
   await put({ Kind: "service-resolver", Name: "ct-needed", Subsets: { v1: {} } });
@@ -249,7 +249,7 @@ test("an entry that others need is not deleted, and the page says why", async (c
   await read("service-resolver", "ct-needed");
 });
 
-test("routes are made and ordered in a form", async (context) => {
+variant("routes are made and ordered in a form", async (context) => {
   await clean("service-router/ct-routes");
   await put({ Kind: "service-defaults", Name: "ct-routes", Protocol: "http" });
   const page = await open(context, "dc1/config/create?kind=service-router&name=ct-routes");
@@ -268,7 +268,7 @@ test("routes are made and ordered in a form", async (context) => {
   ]);
 });
 
-test("a missing protocol is explained, with the way to set it", async (context) => {
+variant("a missing protocol is explained, with the way to set it", async (context) => {
   await clean("service-router/ct-tcp", "service-defaults/ct-tcp");
   const page = await open(context, "dc1/config/create?kind=service-router&name=ct-tcp", {
     expected: /status of (404|500)/,
@@ -279,7 +279,7 @@ test("a missing protocol is explained, with the way to set it", async (context) 
   await waitForValue(page.getByRole("combobox", { name: "Name" }), "ct-tcp");
 });
 
-test("the list follows the cluster, and its search and kind are in the address", async (context) => {
+variant("the list follows the cluster, and its search and kind are in the address", async (context) => {
   await clean("service-defaults/ct-list-b");
   await put({ Kind: "service-defaults", Name: "ct-list-a", Protocol: "grpc" });
   await put({ Kind: "service-resolver", Name: "ct-list-a" });
@@ -297,14 +297,14 @@ test("the list follows the cluster, and its search and kind are in the address",
   await assertAccessible(shared);
 });
 
-test("the address of Consul's interface for the routing of a service leads to its entries", async (context) => {
+variant("the address of Consul's interface for the routing of a service leads to its entries", async (context) => {
   await put({ Kind: "service-resolver", Name: "ct-routing" });
   const page = await open(context, "dc1/routing-config/ct-routing");
   await page.getByRole("link", { name: "ct-routing" }).waitFor();
   assert.match(page.url(), /\/ui\/dc1\/config\?search=ct-routing$/);
 });
 
-test("names are only ever names", async (context) => {
+variant("names are only ever names", async (context) => {
   const page = await open(context, "dc1/config");
   for (const name of HOSTILE) {
     await put({ Kind: "service-defaults", Name: name, Protocol: "http", Meta: { "<i>": "</textarea><b>" } });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { before, test } from "node:test";
-import { api, assertAccessible, open } from "./browser.js";
+import { api, assertAccessible, open, variant } from "./browser.js";
 
 const token = process.env.TOKEN;
 
@@ -82,7 +82,7 @@ test("a token for one service may change that one, and only read the others", as
   }
 });
 
-test("only kinds of config entries that the token may write are offered", async (context) => {
+variant("only kinds of config entries that the token may write are offered", async (context) => {
   const page = await open(context, "dc1/config", { token: secrets.writer });
   await page.getByRole("link", { name: "Create config entry" }).click();
   await page.getByRole("link", { name: "service-defaults" }).waitFor();
@@ -92,7 +92,7 @@ test("only kinds of config entries that the token may write are offered", async 
   }
 });
 
-test("a token that may only read is offered nothing to create", async (context) => {
+variant("a token that may only read is offered nothing to create", async (context) => {
   const page = await open(context, "dc1/intentions", { token: secrets.reader });
   const quiet = follow(page);
   for (const [address, row] of [
@@ -107,7 +107,7 @@ test("a token that may only read is offered nothing to create", async (context) 
   }
 });
 
-test("a token that may not ask about a service is not told that it is closed", async (context) => {
+variant("a token that may not ask about a service is not told that it is closed", async (context) => {
   const secret = await newToken("blind", 'service "ca-web" { policy = "read" }');
   const page = await open(context, "dc1/intentions?source=ca-web&destination=ca-own", { token: secret });
   await page.getByText("Your token lacks a permission that this requires.").waitFor();

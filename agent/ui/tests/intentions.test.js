@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, assertAccessible, open, waitForValue } from "./browser.js";
+import { api, assertAccessible, open, variant, waitForValue } from "./browser.js";
 
 /** Names that a page could take for markup, for parts of an address, or for more than one name. */
 const HOSTILE = [
@@ -67,7 +67,7 @@ test("an intention is created, changed and deleted", async (context) => {
   assert.match(page.url(), /\/ui\/dc1\/intentions$/);
 });
 
-test("permissions are made in a form", async (context) => {
+variant("permissions are made in a form", async (context) => {
   await api("PUT", "/v1/config", { Kind: "service-defaults", Name: "it-api", Protocol: "http" });
   await api("PUT", "/v1/config", {
     Kind: "jwt-provider",
@@ -102,7 +102,7 @@ test("permissions are made in a form", async (context) => {
   ]);
 });
 
-test("an error of the agent stands at its field, and has the focus", async (context) => {
+variant("an error of the agent stands at its field, and has the focus", async (context) => {
   await api("PUT", "/v1/config", { Kind: "service-defaults", Name: "it-errors", Protocol: "http" });
   await put("it-web", "it-errors", {
     Permissions: [
@@ -120,7 +120,7 @@ test("an error of the agent stands at its field, and has the focus", async (cont
   await assertAccessible(page);
 });
 
-test("an intention that exists is not replaced by a new one", async (context) => {
+variant("an intention that exists is not replaced by a new one", async (context) => {
   await put("it-old", "it-there", { Action: "deny" });
   const page = await open(context, "dc1/intentions/create?source=it-old&destination=it-there");
   await page.getByRole("button", { name: "Create intention" }).click();
@@ -128,7 +128,7 @@ test("an intention that exists is not replaced by a new one", async (context) =>
   assert.equal((await api("GET", exact("it-old", "it-there"))).Action, "deny");
 });
 
-test("the search is in the address, and finds words and expressions", async (context) => {
+variant("the search is in the address, and finds words and expressions", async (context) => {
   await put("it-search-a", "it-search-b", { Action: "allow" });
   await put("it-search-b", "it-search-a", { Action: "deny" });
   const page = await open(context, "dc1/intentions");
@@ -145,7 +145,7 @@ test("the search is in the address, and finds words and expressions", async (con
   await shared.getByRole("row").filter({ hasText: "deny" }).first().waitFor({ state: "detached" });
 });
 
-test("changes by others appear, and do not take away what is typed", async (context) => {
+variant("changes by others appear, and do not take away what is typed", async (context) => {
   await put("it-live", "it-typing", { Action: "allow", Description: "first" });
   const page = await open(context, "dc1/intentions/it-live%3Ait-typing");
   const description = page.getByRole("textbox", { name: "Description" });
@@ -168,7 +168,7 @@ test("changes by others appear, and do not take away what is typed", async (cont
   assert.deepEqual([saved.Action, saved.Description], ["allow", "mine"]);
 });
 
-test("the page says which intention decides for two services, and follows changes", async (context) => {
+variant("the page says which intention decides for two services, and follows changes", async (context) => {
   await api("DELETE", exact("it-asks", "it-decides"));
   await put("*", "it-decides", { Action: "deny" });
   const page = await open(context, "dc1/intentions");
@@ -186,7 +186,7 @@ test("the page says which intention decides for two services, and follows change
   await shared.getByRole("link", { name: "it-asks → it-decides" }).waitFor();
 });
 
-test("intentions that Kubernetes manages cannot be changed here", async (context) => {
+variant("intentions that Kubernetes manages cannot be changed here", async (context) => {
   await api("PUT", "/v1/config", {
     Kind: "service-intentions",
     Name: "it-managed",
@@ -199,14 +199,14 @@ test("intentions that Kubernetes manages cannot be changed here", async (context
   await assertAccessible(page);
 });
 
-test("addresses of Consul's interface lead to the same intention", async (context) => {
+variant("addresses of Consul's interface lead to the same intention", async (context) => {
   await put("it-a", "it-b", { Action: "allow" });
   const page = await open(context, "dc1/intentions/default:default:it-a:default:default:it-b");
   await page.getByRole("heading", { level: 1, name: "it-a → it-b" }).waitFor();
   await page.getByRole("radio", { name: "Allow" }).waitFor();
 });
 
-test("names are only ever names", async (context) => {
+variant("names are only ever names", async (context) => {
   const page = await open(context, "dc1/intentions");
   for (const name of HOSTILE) {
     await put(name, "it-hostile", { Action: "allow" });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { after, test } from "node:test";
-import { api, assertAccessible, hold, open, servers } from "./browser.js";
+import { api, assertAccessible, hold, open, servers, variant } from "./browser.js";
 
 const ROOT = "ui-transfer/";
 const FLAGS = "18446744073709551615";
@@ -64,7 +64,7 @@ test("an exported folder is imported again, and nothing is overwritten unasked",
   assert.equal(await raw("a/changed"), "old");
 });
 
-test("an import stays inside the folder, and a wrong file is refused with the place", async (context) => {
+variant("an import stays inside the folder, and a wrong file is refused with the place", async (context) => {
   const page = await open(context, `dc1/kv/${ROOT}b/`);
   for (const [text, error] of /** @type {const} */ ([
     ["[\n{", "The file is not valid JSON. Line 2"],
@@ -86,7 +86,7 @@ test("an import stays inside the folder, and a wrong file is refused with the pl
   assert.equal(await raw("b/elsewhere/key"), "1");
 });
 
-test("closing the dialog or leaving the page stops an import", async (context) => {
+variant("closing the dialog or leaving the page stops an import", async (context) => {
   const page = await open(context, "dc1/kv/");
   const text = JSON.stringify(["1", "2", "3"].map((key) => ({ key, value: btoa(key) })));
   for (const way of ["cancel", "escape", "leave"]) {

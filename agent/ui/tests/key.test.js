@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { before, test } from "node:test";
-import { api, assertAccessible, hold, open, waitForCursor, waitForValue } from "./browser.js";
+import { api, assertAccessible, hold, open, variant, waitForCursor, waitForValue } from "./browser.js";
 
 const ROOT = "ui-key/";
 
@@ -67,7 +67,7 @@ test("a key follows what others store until the user changes it", async (context
   await page.getByText("There is no key with this name.").waitFor();
 });
 
-test("a change that the page has not heard of is not overwritten", async (context) => {
+variant("a change that the page has not heard of is not overwritten", async (context) => {
   await api("PUT", kv("race"), "first");
   const page = await openKey(context, "race");
   await page.route(/index=/, () => undefined);
@@ -81,7 +81,7 @@ test("a change that the page has not heard of is not overwritten", async (contex
   await waitForValue(page.getByLabel("Value"), "theirs");
 });
 
-test("a lock is shown, and does not prevent saving", async (context) => {
+variant("a lock is shown, and does not prevent saving", async (context) => {
   await api("PUT", kv("lock"), "free");
   const page = await openKey(context, "lock");
   await page.getByText("no session").waitFor();
@@ -142,7 +142,7 @@ test("saving changes no byte and no flag that the user did not change", async (c
   );
 });
 
-test("JSON is checked before it is saved, and formatted without a change of its values", async (context) => {
+variant("JSON is checked before it is saved, and formatted without a change of its values", async (context) => {
   await api("PUT", kv("json"), '{"id":12345678901234567890,"list":[1.0,{}]}');
   const page = await openKey(context, "json");
   const value = page.getByLabel("Value");
@@ -160,7 +160,7 @@ test("JSON is checked before it is saved, and formatted without a change of its 
   assert.equal(String(await read("json")), '{\n  "a": 1,\n}');
 });
 
-test("YAML and HCL are checked before they are saved, and lines have numbers", async (context) => {
+variant("YAML and HCL are checked before they are saved, and lines have numbers", async (context) => {
   for (const { name, form, wrong, error, at, right } of [
     {
       name: "a.yaml",
@@ -201,7 +201,7 @@ test("YAML and HCL are checked before they are saved, and lines have numbers", a
   }
 });
 
-test("a version that is stored during the syntax check is not overwritten", async (context) => {
+variant("a version that is stored during the syntax check is not overwritten", async (context) => {
   await api("PUT", kv("again.yaml"), "a: first");
   const page = await openKey(context, "again.yaml");
   await page.getByLabel("Value").fill("a: mine");
@@ -216,7 +216,7 @@ test("a version that is stored during the syntax check is not overwritten", asyn
   assert.equal(String(await read("again.yaml")), "a: unseen");
 });
 
-test("discarding during the syntax check stops the save", async (context) => {
+variant("discarding during the syntax check stops the save", async (context) => {
   await api("PUT", kv("discard.yaml"), "a: first");
   const page = await openKey(context, "discard.yaml");
   /** @type {(string | null)[]} */
@@ -235,7 +235,7 @@ test("discarding during the syntax check stops the save", async (context) => {
   assert.equal(written.length, 1);
 });
 
-test("a value is saved unchecked if the syntax check is unavailable", async (context) => {
+variant("a value is saved unchecked if the syntax check is unavailable", async (context) => {
   await api("PUT", kv("blocked.hcl"), "a = 1");
   const page = await open(context, `dc1/kv/${ROOT}blocked.hcl/edit`);
   await page.route(/ui\/syntax/, (route) => route.fulfill({ status: 403, body: "Endpoint is blocked" }));
@@ -246,7 +246,7 @@ test("a value is saved unchecked if the syntax check is unavailable", async (con
   assert.equal(String(await read("blocked.hcl")), "a = 2");
 });
 
-test("a value above the agent's limit is refused with the limit", async (context) => {
+variant("a value above the agent's limit is refused with the limit", async (context) => {
   await api("PUT", kv("large"), "small");
   const page = await openKey(context, "large");
   await page.getByLabel("Value").fill("x".repeat(524_289));
@@ -258,7 +258,7 @@ test("a value above the agent's limit is refused with the limit", async (context
   assert.equal((await read("large")).length, 524_288);
 });
 
-test("leaving with unsaved changes asks first", async (context) => {
+variant("leaving with unsaved changes asks first", async (context) => {
   await api("PUT", kv("leave"), "first");
   const page = await open(context, `dc1/kv/${ROOT}`);
   await page.getByRole("link", { name: "leave" }).click();
@@ -284,7 +284,7 @@ test("leaving with unsaved changes asks first", async (context) => {
   await waitForValue(value, "first");
 });
 
-test("the cursor stays where the user types while the cluster has no leader", async (context) => {
+variant("the cursor stays where the user types while the cluster has no leader", async (context) => {
   await api("PUT", kv("typing"), "");
   const page = await openKey(context, "typing");
   const value = page.getByLabel("Value");

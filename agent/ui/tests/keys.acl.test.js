@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, assertAccessible, open, waitForValue } from "./browser.js";
+import { api, assertAccessible, open, variant, waitForValue } from "./browser.js";
 
 const ROOT = "ui-keys-acl/";
 const management = { token: process.env.TOKEN ?? "" };
@@ -54,7 +54,7 @@ test("a token that may read is offered no change", async (context) => {
   await form.getByText("Your token lacks key:write for this name.").waitFor();
 });
 
-test("a folder with keys that the token may not read says so", async (context) => {
+variant("a folder with keys that the token may not read says so", async (context) => {
   await api("PUT", kv("part/open"), "value", management);
   await api("PUT", kv("part/secret"), "hidden", management);
   const rules = `key_prefix "${ROOT}part/" { policy = "write" } key "${ROOT}part/secret" { policy = "deny" }`;
@@ -72,7 +72,7 @@ test("a folder with keys that the token may not read says so", async (context) =
   assert.equal(await key.getByRole("main").getByRole("button").count(), 0);
 });
 
-test("a folder is not deleted with a key that the token may only read", async (context) => {
+variant("a folder is not deleted with a key that the token may only read", async (context) => {
   await api("PUT", kv("mixed/fixed"), "value", management);
   await api("PUT", kv("mixed/free"), "value", management);
   const rules = `key_prefix "${ROOT}mixed/" { policy = "write" } key "${ROOT}mixed/fixed" { policy = "read" }`;
@@ -84,14 +84,14 @@ test("a folder is not deleted with a key that the token may only read", async (c
   assert.equal(await question.getByRole("button", { name: "Delete folder" }).isDisabled(), true);
 });
 
-test("a token without rights for keys is told so", async (context) => {
+variant("a token without rights for keys is told so", async (context) => {
   const page = await open(context, `dc1/kv/${ROOT}`, { token: await token(context, "none", "") });
   await page.getByText("Only keys for which your token has key:read are shown.").waitFor();
   await page.getByText("No keys are visible to you.").waitFor();
   assert.equal(await page.getByRole("main").getByRole("button").count(), 0);
 });
 
-test("an anonymous export says that keys may be missing", async (context) => {
+variant("an anonymous export says that keys may be missing", async (context) => {
   await api("PUT", kv("anonymous/open"), "value", management);
   await api("PUT", kv("anonymous/secret"), "hidden", management);
   const rules = `key_prefix "${ROOT}anonymous/" { policy = "read" } key "${ROOT}anonymous/secret" { policy = "deny" }`;

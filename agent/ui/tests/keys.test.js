@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { before, test } from "node:test";
-import { api, assertAccessible, open, waitForValue } from "./browser.js";
+import { api, assertAccessible, open, variant, waitForValue } from "./browser.js";
 
 const ROOT = "ui-keys/";
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -32,7 +32,7 @@ test("a folder is browsed by links, and shows what others create and delete", as
   await page.getByRole("heading", { level: 1, name: "browse/" }).waitFor();
 });
 
-test("what is searched for is in the address", async (context) => {
+variant("what is searched for is in the address", async (context) => {
   for (const name of ["Alpha one", "alpha two", "beta"]) {
     await api("PUT", kv(`${ROOT}search/${name}`), "x");
   }
@@ -46,7 +46,7 @@ test("what is searched for is in the address", async (context) => {
   await shared.getByText("No name matches.").waitFor();
 });
 
-test("the folders below are searched too if somebody wants that", async (context) => {
+variant("the folders below are searched too if somebody wants that", async (context) => {
   await api("PUT", kv(`${ROOT}deep/a/b/port`), "80");
   await api("PUT", kv(`${ROOT}deep/name`), "x");
   const page = await open(context, `dc1/kv/${ROOT}deep/`);
@@ -97,7 +97,7 @@ test("a folder and a key are created, and the folder is deleted after its name w
   );
 });
 
-test("a key that exists is not created again", async (context) => {
+variant("a key that exists is not created again", async (context) => {
   await api("PUT", kv(`${ROOT}taken`), "first");
   const page = await open(context, `dc1/kv/${ROOT}create`);
   await page.getByLabel("Name in ui-keys/").fill("taken");
@@ -126,7 +126,7 @@ const NAMES = [
   "..",
 ];
 
-test("every name that a key can have works", async (context) => {
+variant("every name that a key can have works", async (context) => {
   const folder = `${ROOT}names/`;
   await api("PUT", kv(folder), "");
   const page = await open(context, `dc1/kv/${folder}`);
@@ -156,7 +156,7 @@ test("every name that a key can have works", async (context) => {
   }
 });
 
-test("names that a browser cannot ask for are explained", async (context) => {
+variant("names that a browser cannot ask for are explained", async (context) => {
   const page = await open(context, "dc1/kv/create");
   for (const name of [".", ".."]) {
     await page.getByLabel("Name", { exact: true }).fill(name);
@@ -168,7 +168,7 @@ test("names that a browser cannot ask for are explained", async (context) => {
   await page.getByText(`A browser cannot request the name "..".`).waitFor();
 });
 
-test("a folder with 50,000 keys shows the first ones and searches all", async (context) => {
+variant("a folder with 50,000 keys shows the first ones and searches all", async (context) => {
   const folder = `${ROOT}many/`;
   const names = Array.from({ length: 50_000 }, (_, at) => `${folder}key-${at}`);
   // As many as the agent allows in one transaction.

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { generateKeyPairSync, randomUUID, sign } from "node:crypto";
 import { test } from "node:test";
-import { api, assertAccessible, logIn, management, open, openLoggedIn, waitForValue } from "./browser.js";
+import { api, assertAccessible, logIn, management, open, openLoggedIn, variant, waitForValue } from "./browser.js";
 
 /** The accessor ID of a token that every cluster has. */
 const ANONYMOUS = "00000000-0000-0000-0000-000000000002";
@@ -32,7 +32,7 @@ test("a page without permission offers the login, which leads back", async (cont
   await page.getByRole("link", { name: "Policies" }).waitFor();
 });
 
-test("a token is kept for the tab alone, unless the user ticks it", async (context) => {
+variant("a token is kept for the tab alone, unless the user ticks it", async (context) => {
   const { SecretID } = await createToken();
   const page = await openLoggedIn(context, "dc1/acls/tokens", SecretID);
   await page.reload();
@@ -52,7 +52,7 @@ test("a token is kept for the tab alone, unless the user ticks it", async (conte
   await third.getByText("This requires a token.").waitFor();
 });
 
-test("what was typed survives the end of the token", async (context) => {
+variant("what was typed survives the end of the token", async (context) => {
   const { SecretID, AccessorID } = await createToken();
   const page = await openLoggedIn(context, "dc1/acls/policies/create", SecretID);
   await page.getByLabel("Name").fill(`renewed-${AccessorID}`);
@@ -70,7 +70,7 @@ test("what was typed survives the end of the token", async (context) => {
   assert.equal(await page.getByText("expired or was deleted").count(), 0);
 });
 
-test("a token that expires soon is announced", async (context) => {
+variant("a token that expires soon is announced", async (context) => {
   const { SecretID, ExpirationTime } = await createToken({ ExpirationTTL: "4m" });
   const page = await openLoggedIn(context, "dc1/overview", SecretID);
   const notice = page.getByRole("status").filter({ hasText: "Your token expires at" });
@@ -82,7 +82,7 @@ test("a token that expires soon is announced", async (context) => {
   assert.equal(await other.getByText("Your token expires at").count(), 0);
 });
 
-test("a page that looks at data says that the token has ended", async (context) => {
+variant("a page that looks at data says that the token has ended", async (context) => {
   const { SecretID, AccessorID } = await createToken();
   const page = await openLoggedIn(context, "dc1/acls/tokens", SecretID);
   await page.getByRole("row", { name: ANONYMOUS }).waitFor();
@@ -135,7 +135,7 @@ test("a JSON Web Token is exchanged by an auth method, and logging out deletes t
   assert.deepEqual(await created(), []);
 });
 
-test("the login leads only to pages of this interface", async (context) => {
+variant("the login leads only to pages of this interface", async (context) => {
   for (const from of [
     "https://example.com/ui/",
     "//example.com/ui/",
@@ -149,13 +149,13 @@ test("the login leads only to pages of this interface", async (context) => {
   }
 });
 
-test("what cannot be a token is refused before it is sent", async (context) => {
+variant("what cannot be a token is refused before it is sent", async (context) => {
   const page = await open(context, "dc1/login");
   await logIn(page, "tökén 🔑");
   await page.getByText("This is not a token").waitFor();
 });
 
-test("whoever is logged in sees what the own token may do", async (context) => {
+variant("whoever is logged in sees what the own token may do", async (context) => {
   const { SecretID } = await createToken({ Policies: [], ServiceIdentities: [{ ServiceName: "web" }] });
   const page = await openLoggedIn(context, "dc1/login", SecretID);
   await page.getByText("Service identity web").waitFor();
@@ -165,7 +165,7 @@ test("whoever is logged in sees what the own token may do", async (context) => {
   await assertAccessible(page);
 });
 
-test("the first token is created once", async (context) => {
+variant("the first token is created once", async (context) => {
   const page = await open(context, "dc1/login");
   await page.getByText("Bootstrap the ACL system of a new cluster").click();
   await page.getByRole("button", { name: "Create the bootstrap token" }).click();
@@ -184,7 +184,7 @@ test("the first token is created once", async (context) => {
   await page.getByRole("button", { name: "Log out" }).waitFor();
 });
 
-test("a dialog that is open while the token ends keeps what was typed", async (context) => {
+variant("a dialog that is open while the token ends keeps what was typed", async (context) => {
   const { publicKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
   const name = `ended-${randomUUID()}`;
   const settings = { JWTValidationPubKeys: [publicKey.export({ type: "spki", format: "pem" })] };

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, open } from "./browser.js";
+import { api, open, variant } from "./browser.js";
 
 test("Back and reload restore the scroll position", async (context) => {
   const keys = Array.from({ length: 60 }, (_, at) => ({ KV: { Verb: "set", Key: `ui-scroll/key-${at + 10}` } }));
@@ -20,7 +20,7 @@ test("Back and reload restore the scroll position", async (context) => {
   await page.waitForFunction((offset) => scrollY === offset, offset);
 });
 
-test("a page that is first opened while the agent is down recovers", async (context) => {
+variant("a page that is first opened while the agent is down recovers", async (context) => {
   const page = await open(context, "dc1/overview", { expected: /Failed to load resource/ });
   await page.getByRole("table", { name: "Servers" }).waitFor();
   await page.route("**", (route) => route.abort("connectionrefused"));
@@ -30,7 +30,7 @@ test("a page that is first opened while the agent is down recovers", async (cont
   await page.getByRole("table", { name: "Nodes" }).waitFor();
 });
 
-test("a script that is missing for good causes one reload only", async (context) => {
+variant("a script that is missing for good causes one reload only", async (context) => {
   const page = await open(context, "dc1/overview");
   await page.route("**/pages/nodes.js", (route) => route.fulfill({ status: 404 }));
   await Promise.all([page.waitForEvent("load"), page.getByRole("link", { name: "Nodes", exact: true }).click()]);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { api, assertAccessible, open } from "./browser.js";
+import { api, assertAccessible, open, variant } from "./browser.js";
 
 const NODE = "node test/<b>ü 🚀</b>";
 const NEAR = "node-test-near";
@@ -57,7 +57,7 @@ test("a node shows its checks, and its services with theirs", async (context) =>
   await page.getByRole("heading", { level: 1, name: "node-test-service" }).waitFor();
 });
 
-test("round-trip times follow from the coordinates, the nearest node first", async (context) => {
+variant("round-trip times follow from the coordinates, the nearest node first", async (context) => {
   const page = await open(context, `${ADDRESS}/round-trip-time`);
   // The distance, two heights of 1 ms and two adjustments of 0.5 ms.
   await page.getByRole("row").filter({ hasText: NEAR }).getByText("8.00 ms").waitFor();
@@ -67,13 +67,13 @@ test("round-trip times follow from the coordinates, the nearest node first", asy
   await assertAccessible(page);
 });
 
-test("metadata is text", async (context) => {
+variant("metadata is text", async (context) => {
   const page = await open(context, `${ADDRESS}/metadata`);
   await page.getByRole("definition").filter({ hasText: "<i>7</i>" }).waitFor();
   await assertAccessible(page);
 });
 
-test("a node links to the sessions that it holds", async (context) => {
+variant("a node links to the sessions that it holds", async (context) => {
   const page = await open(context, `dc1/nodes/${NEAR}`);
   await page.getByText("none").waitFor();
   await api("PUT", "/v1/session/create", { Node: NEAR, NodeChecks: [] });
@@ -81,7 +81,7 @@ test("a node links to the sessions that it holds", async (context) => {
   await page.waitForURL(/\/dc1\/sessions\?search=node-test-near$/);
 });
 
-test("a failed node says how to remove it", async (context) => {
+variant("a failed node says how to remove it", async (context) => {
   // The leader removes nodes with this check that never were members, so it is only in the answer.
   const name = "gone; it's";
   await register(name);
@@ -96,7 +96,7 @@ test("a failed node says how to remove it", async (context) => {
   await assertAccessible(page);
 });
 
-test("a node with dots in its name has a DNS name", async (context) => {
+variant("a node with dots in its name has a DNS name", async (context) => {
   const name = "node-test.example.com";
   await register(name);
   context.after(() => api("PUT", "/v1/catalog/deregister", { Node: name }));
@@ -104,7 +104,7 @@ test("a node with dots in its name has a DNS name", async (context) => {
   await page.getByRole("button", { name: `Copy ${name}.node.consul` }).waitFor();
 });
 
-test("a node that leaves while it is shown is gone", async (context) => {
+variant("a node that leaves while it is shown is gone", async (context) => {
   const name = "node-test-leaves";
   await register(name);
   const page = await open(context, `dc1/nodes/${name}`);

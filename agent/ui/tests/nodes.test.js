@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { api, assertAccessible, open } from "./browser.js";
+import { api, assertAccessible, open, variant } from "./browser.js";
 
 const NODES = ["nodes-test-a", "nodes-test-b"];
 
@@ -36,7 +36,7 @@ test("nodes show the leader and the version of each server", async (context) => 
   await assertAccessible(page);
 });
 
-test("the status of a node is that of its own checks", async (context) => {
+variant("the status of a node is that of its own checks", async (context) => {
   const page = await open(context, "dc1/nodes?search=nodes-test-");
   const rows = page.locator("tbody tr");
   await rows.nth(0).filter({ hasText: "nodes-test-b" }).getByText("warning").waitFor();
@@ -44,7 +44,7 @@ test("the status of a node is that of its own checks", async (context) => {
   assert.equal(await rows.count(), 2);
 });
 
-test("nodes are searched by address, metadata and expression", async (context) => {
+variant("nodes are searched by address, metadata and expression", async (context) => {
   const page = await open(context, "dc1/nodes");
   const rows = page.locator("tbody tr");
   const search = page.getByRole("searchbox");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
-import { api, assertAccessible, management, open, servers } from "./browser.js";
+import { api, assertAccessible, management, open, servers, variant } from "./browser.js";
 import { startProvider } from "./oidc-provider.js";
 
 const asManager = { token: management };
@@ -44,7 +44,7 @@ test("people log in at an identity provider, and are back where they were", asyn
   assert.deepEqual(await created(), []);
 });
 
-test("a provider's refusal is shown with the login", async (context) => {
+variant("a provider's refusal is shown with the login", async (context) => {
   const begun = { method: "corp", nonce: "n", from: "/ui/dc1/services", keep: false };
   const page = await open(context, "dc1/overview");
   await page.evaluate((text) => sessionStorage.setItem("consul-oidc-login", text), JSON.stringify(begun));

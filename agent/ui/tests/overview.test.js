@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, assertAccessible, open } from "./browser.js";
+import { api, assertAccessible, open, variant } from "./browser.js";
 
 test("overview shows the leader and every server", async (context) => {
   const page = await open(context, "");
@@ -25,7 +25,7 @@ test("overview shows the leader and every server", async (context) => {
   assert.ok((await events.count()) > 3);
 });
 
-test("critical services and nodes are problems, and their counts lead to the lists", async (context) => {
+variant("critical services and nodes are problems, and their counts lead to the lists", async (context) => {
   const Node = "overview-test";
   const Check = { CheckID: "disk", Name: "disk", Status: "critical" };
   await api("PUT", "/v1/catalog/register", { Node, Address: "192.0.2.40", Service: { Service: Node }, Check });
@@ -42,7 +42,7 @@ test("critical services and nodes are problems, and their counts lead to the lis
   }
 });
 
-test("links open pages without loading them again", async (context) => {
+variant("links open pages without loading them again", async (context) => {
   const page = await open(context, "dc1/overview");
   await page.evaluate(() => Reflect.set(window, "mark", 1));
   await page.getByRole("link", { name: "Services", exact: true }).click();
@@ -52,7 +52,7 @@ test("links open pages without loading them again", async (context) => {
   await page.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
 });
 
-test("backticks in a remedy become code, and markup stays text", async (context) => {
+variant("backticks in a remedy become code, and markup stays text", async (context) => {
   const cluster = await api("GET", "/v1/internal/ui/cluster");
   const Steps = [{ Text: "Remove `-bootstrap` on <b>a</b>.", Command: "" }];
   const Problems = [{ Kind: "bootstrap-flag", Severity: "critical", What: "It runs with `<i>`.", Steps }];

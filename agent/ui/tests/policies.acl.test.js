@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
-import { api, assertAccessible, management, openLoggedIn, waitForValue } from "./browser.js";
+import { api, assertAccessible, management, openLoggedIn, variant, waitForValue } from "./browser.js";
 
 const asManager = { token: management };
 
@@ -39,7 +39,7 @@ test("a policy is created, and errors stand where they are", async (context) => 
   assert.equal(created.Description, "<b>all</b> keys 🔑");
 });
 
-test("whoever deletes a policy reads first who uses it", async (context) => {
+variant("whoever deletes a policy reads first who uses it", async (context) => {
   const { ID, Name } = await createPolicy();
   const role = await api("PUT", "/v1/acl/role", { Name: `policies-${randomUUID()}`, Policies: [{ ID }] }, asManager);
   const token = await api("PUT", "/v1/acl/token", { Policies: [{ ID }] }, asManager);
@@ -58,7 +58,7 @@ test("whoever deletes a policy reads first who uses it", async (context) => {
   assert.ok(!left.some((/** @type {{Name: string}} */ one) => one.Name === Name));
 });
 
-test("a change by somebody else neither removes what was typed nor is replaced unseen", async (context) => {
+variant("a change by somebody else neither removes what was typed nor is replaced unseen", async (context) => {
   const { ID, Name } = await createPolicy({ Description: "old" });
   const page = await openLoggedIn(context, `dc1/acls/policies/${ID}`);
   const description = page.getByLabel("Description");
@@ -87,7 +87,7 @@ test("a change by somebody else neither removes what was typed nor is replaced u
   assert.equal(saved.Rules, 'acl = "read"');
 });
 
-test("built-in policies are shown and not offered for changes", async (context) => {
+variant("built-in policies are shown and not offered for changes", async (context) => {
   const page = await openLoggedIn(context, "dc1/acls/policies?search=global-management");
   await page.getByRole("link", { name: "global-management" }).click();
   await page.getByText("This policy is built in").waitFor();

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { before, test } from "node:test";
-import { api, assertAccessible, open, waitForValue } from "./browser.js";
+import { api, assertAccessible, open, variant, waitForValue } from "./browser.js";
 
 /** @typedef {import("../assets/pages/queries/query.js").Query} Query */
 
@@ -67,7 +67,7 @@ test("a query is created, run, changed and deleted", async (context) => {
   assert.equal(await find("qt-shop"), undefined);
 });
 
-test("a template is explained for a name, and run", async (context) => {
+variant("a template is explained for a name, and run", async (context) => {
   const page = await open(context, "dc1/queries/create?service=qt-near-");
   await page.getByRole("combobox", { name: "Match" }).selectOption("name prefix (template)");
   await page.getByRole("combobox", { name: "Service" }).fill("qt-$" + "{name.suffix}");
@@ -82,7 +82,7 @@ test("a template is explained for a name, and run", async (context) => {
   await assertAccessible(page);
 });
 
-test("errors of the agent stand at their fields", async (context) => {
+variant("errors of the agent stand at their fields", async (context) => {
   const page = await open(context, "dc1/queries/create", { expected: /status of 500/ });
   await page.getByRole("textbox", { name: "Name" }).fill("qt-errors");
   await page.getByRole("combobox", { name: "Service" }).fill("qt-web");
@@ -93,7 +93,7 @@ test("errors of the agent stand at their fields", async (context) => {
   assert.equal(await find("qt-errors"), undefined);
 });
 
-test("changes by others appear, and do not take away what is typed", async (context) => {
+variant("changes by others appear, and do not take away what is typed", async (context) => {
   const query = { Name: "qt-live", Service: { Service: "qt-web" }, DNS: { TTL: "1s" } };
   const { ID } = await api("POST", "/v1/query", query);
   const page = await open(context, `dc1/queries/${ID}`);
@@ -109,7 +109,7 @@ test("changes by others appear, and do not take away what is typed", async (cont
   await waitForValue(ttl, "4s");
 });
 
-test("names are only ever names, and the search for them is in the address", async (context) => {
+variant("names are only ever names, and the search for them is in the address", async (context) => {
   const page = await open(context, "dc1/queries");
   for (const Name of HOSTILE) {
     await api("POST", "/v1/query", { Name, Service: { Service: "qt-web", NodeMeta: { "a=b": "c" } } });

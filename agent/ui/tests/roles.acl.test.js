@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
-import { api, assertAccessible, management, openLoggedIn } from "./browser.js";
+import { api, assertAccessible, management, openLoggedIn, variant } from "./browser.js";
 
 const asManager = { token: management };
 
@@ -41,7 +41,7 @@ test("a role is created, changed and deleted", async (context) => {
   assert.ok(!left.some((/** @type {{Name: string}} */ one) => one.Name === name));
 });
 
-test("roles are found by what they have", async (context) => {
+variant("roles are found by what they have", async (context) => {
   const name = `roles-${randomUUID()}`;
   const identity = `service-${randomUUID()}`;
   const page = await openLoggedIn(context, `dc1/acls/roles?search=${identity}`);

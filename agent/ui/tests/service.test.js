@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { api, assertAccessible, open } from "./browser.js";
+import { api, assertAccessible, open, variant } from "./browser.js";
 
 const NODE = "service-test";
 const MARKUP = "<b>no markup</b><script>alert(1)</script>";
@@ -64,7 +64,7 @@ test("a failing instance shows what its checks answered, as text", async (contex
   await page.getByRole("heading", { level: 1, name: NODE }).waitFor();
 });
 
-test("each check of an instance has a row of its own", async (context) => {
+variant("each check of an instance has a row of its own", async (context) => {
   const check = (/** @type {string} */ Status) => ({ CheckID: `rows-${Status}`, ServiceID: "rows", Name: "a", Status });
   await register({ Service: "rows" }, [check("passing"), check("critical")]);
   const page = await open(context, "dc1/services/rows");
@@ -73,7 +73,7 @@ test("each check of an instance has a row of its own", async (context) => {
   assert.ok(first && second && second.y >= first.y + first.height && second.x === first.x);
 });
 
-test("an instance includes the checks of its sidecar proxy", async (context) => {
+variant("an instance includes the checks of its sidecar proxy", async (context) => {
   await register({ ID: "cart-1", Service: "cart" });
   await registerProxy("cart-proxy", "cart", []);
   const page = await open(context, "dc1/services/cart");
@@ -85,7 +85,7 @@ test("an instance includes the checks of its sidecar proxy", async (context) => 
   await page.getByRole("listitem").filter({ hasText: "listener" }).getByRole("link", { name: "cart-proxy" }).waitFor();
 });
 
-test("each part has the address that it has in Consul's interface", async (context) => {
+variant("each part has the address that it has in Consul's interface", async (context) => {
   const page = await open(context, "dc1/services/shop/topology");
   const parts = page.getByRole("navigation", { name: "Sections of shop" });
   const current = parts.locator("[aria-current]");
@@ -114,7 +114,7 @@ test("each part has the address that it has in Consul's interface", async (conte
   }
 });
 
-test("the address of an instance shows only that one", async (context) => {
+variant("the address of an instance shows only that one", async (context) => {
   const page = await open(context, `dc1/services/shop/instances/${NODE}/shop-2/health-checks`);
   await page.getByText("200 OK").waitFor();
   assert.equal(await page.getByRole("button", { name: "shop-1" }).count(), 0);
@@ -138,7 +138,7 @@ test("topology shows upstreams and downstreams, and whether they may connect", a
   await assertAccessible(page);
 });
 
-test("a denied connection names the wildcard intention, and can be allowed from the diagram", async (context) => {
+variant("a denied connection names the wildcard intention, and can be allowed from the diagram", async (context) => {
   await register({ ID: "till-1", Service: "till" });
   await register({ ID: "vault-1", Service: "vault" });
   await registerProxy("till-proxy", "till", ["vault"]);
@@ -167,7 +167,7 @@ test("a denied connection names the wildcard intention, and can be allowed from 
   assert.equal((await api("GET", "/v1/config/service-intentions/vault")).Sources[0].Description, "kept");
 });
 
-test("a connection is not allowed over L7 permissions or another program's intentions", async (context) => {
+variant("a connection is not allowed over L7 permissions or another program's intentions", async (context) => {
   await register({ ID: "kiosk-1", Service: "kiosk" });
   await register({ ID: "ledger-1", Service: "ledger" });
   await register({ ID: "safe-1", Service: "safe" });
@@ -199,7 +199,7 @@ test("a connection is not allowed over L7 permissions or another program's inten
   }
 });
 
-test("the tables can replace the diagram on a wide screen", async (context) => {
+variant("the tables can replace the diagram on a wide screen", async (context) => {
   const page = await open(context, "dc1/services/shop/topology");
   const width = async () => (await page.locator(".diagram-tables").boundingBox())?.width ?? 0;
   assert.equal(await width(), 1);
@@ -209,7 +209,7 @@ test("the tables can replace the diagram on a wide screen", async (context) => {
   await assertAccessible(page);
 });
 
-test("topology shows where requests are routed", async (context) => {
+variant("topology shows where requests are routed", async (context) => {
   const protocol = { Kind: "service-defaults", Name: "prices", Protocol: "http" };
   const splitter = { Kind: "service-splitter", Name: "prices" };
   const router = { Kind: "service-router", Name: "prices" };
@@ -239,7 +239,7 @@ test("topology shows where requests are routed", async (context) => {
   await shares.getByText("60%").waitFor();
 });
 
-test("a gateway shows the services behind it", async (context) => {
+variant("a gateway shows the services behind it", async (context) => {
   await register({ Kind: "terminating-gateway", Service: "shop-gateway", Port: 8_443 });
   const entry = { Kind: "terminating-gateway", Name: "shop-gateway", Services: [{ Name: "prices" }] };
   await api("PUT", "/v1/config", entry);
@@ -250,14 +250,14 @@ test("a gateway shows the services behind it", async (context) => {
   await page.getByRole("table").getByRole("link", { name: "prices" }).waitFor();
 });
 
-test("the DNS name can be copied", async (context) => {
+variant("the DNS name can be copied", async (context) => {
   const page = await open(context, "dc1/services/shop", { permissions: ["clipboard-read", "clipboard-write"] });
   await page.getByRole("button", { name: "Copy shop.service.consul" }).click();
   await page.getByText("Copied.").waitFor();
   assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "shop.service.consul");
 });
 
-test("the dashboard link contains the encoded name", async (context) => {
+variant("the dashboard link contains the encoded name", async (context) => {
   const name = "shop & <more>";
   await register({ Service: name });
   const service = "https://dashboard.test/d?s={{Service.Name}}&n={{Service.Namespace}}&dc={{ Datacenter }}";
@@ -267,14 +267,14 @@ test("the dashboard link contains the encoded name", async (context) => {
   assert.equal(await link.getAttribute("href"), "https://dashboard.test/d?s=shop%20%26%20%3Cmore%3E&n=&dc=dc1");
 });
 
-test("a dashboard that is no web page is not offered", async (context) => {
+variant("a dashboard that is no web page is not offered", async (context) => {
   const config = { UIConfig: { dashboard_url_templates: { service: "javascript:alert('{{Service.Name}}')" } } };
   const page = await open(context, "dc1/services/shop", { config });
   await page.getByRole("button", { name: "shop-1" }).waitFor();
   assert.equal(await page.getByRole("link", { name: "Dashboard" }).count(), 0);
 });
 
-test("a service that is deregistered while it is shown is gone", async (context) => {
+variant("a service that is deregistered while it is shown is gone", async (context) => {
   await register({ Service: "short-lived" });
   const page = await open(context, "dc1/services/short-lived");
   await page.getByRole("button", { name: "short-lived", exact: true }).waitFor();

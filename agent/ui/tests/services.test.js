@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
-import { api, assertAccessible, open, waitForValue } from "./browser.js";
+import { api, assertAccessible, open, variant, waitForValue } from "./browser.js";
 
 const NODE = "services-test";
 
@@ -57,25 +57,28 @@ test("services that need attention come first, and any order can be shared", asy
   assert.match(page.url(), /status=critical/);
 });
 
-test("search takes names, tags and expressions, and shows what the agent answers to a wrong one", async (context) => {
-  const page = await open(context, "dc1/services", { expected: /status of 500/ });
-  const search = page.getByRole("searchbox");
-  await search.fill("listed green");
-  await listed(page, ["listed-b"]);
-  await search.fill('Service.Meta.team == "listed"');
-  await listed(page, ["listed-c", "listed-a"]);
-  await search.fill('Service.Team == "listed"');
-  await page.getByText('Selector "Service.Team" is not valid').waitFor();
-  assert.equal(await search.getAttribute("aria-invalid"), "true");
-  await assertAccessible(page);
-  await search.fill('"listed-blue" in Service.Tags');
-  await listed(page, ["listed-a"]);
-  assert.equal(await search.getAttribute("aria-invalid"), null);
-  await page.reload();
-  await listed(page, ["listed-a"]);
-});
+variant(
+  "search takes names, tags and expressions, and shows what the agent answers to a wrong one",
+  async (context) => {
+    const page = await open(context, "dc1/services", { expected: /status of 500/ });
+    const search = page.getByRole("searchbox");
+    await search.fill("listed green");
+    await listed(page, ["listed-b"]);
+    await search.fill('Service.Meta.team == "listed"');
+    await listed(page, ["listed-c", "listed-a"]);
+    await search.fill('Service.Team == "listed"');
+    await page.getByText('Selector "Service.Team" is not valid').waitFor();
+    assert.equal(await search.getAttribute("aria-invalid"), "true");
+    await assertAccessible(page);
+    await search.fill('"listed-blue" in Service.Tags');
+    await listed(page, ["listed-a"]);
+    assert.equal(await search.getAttribute("aria-invalid"), null);
+    await page.reload();
+    await listed(page, ["listed-a"]);
+  },
+);
 
-test("a filter selects services, and never changes their health", async (context) => {
+variant("a filter selects services, and never changes their health", async (context) => {
   await register("whole", "passing", { Tags: ["v2"] });
   await register("whole", "passing", { ID: "whole-2" });
   const proxy = { DestinationServiceName: "whole", DestinationServiceID: "whole" };
@@ -89,7 +92,7 @@ test("a filter selects services, and never changes their health", async (context
   assert.equal(await page.getByText("listed-a").count(), 0);
 });
 
-test("services show healthy instances and maintenance, and are filtered by kind and source", async (context) => {
+variant("services show healthy instances and maintenance, and are filtered by kind and source", async (context) => {
   const Meta = { "external-source": "nomad" };
   await register("sorted-a", "passing", { Meta });
   await register("sorted-b", "critical", { Kind: "mesh-gateway", Port: 1 });
@@ -109,7 +112,7 @@ test("services show healthy instances and maintenance, and are filtered by kind 
   await listed(page, ["sorted-a"]);
 });
 
-test("a change appears while somebody types, and what is typed stays", async (context) => {
+variant("a change appears while somebody types, and what is typed stays", async (context) => {
   await register("typed-service", "passing");
   const page = await open(context, "dc1/services");
   const search = page.getByRole("searchbox");
@@ -123,7 +126,7 @@ test("a change appears while somebody types, and what is typed stays", async (co
   await listed(page, ["typed-service"]);
 });
 
-test("every name leads to its service", async (context) => {
+variant("every name leads to its service", async (context) => {
   const odd = ["<img src=x onerror=alert(1)>", "a/b", "a%2Fb", "a b?c#d", "Grüße 🚀", "x".repeat(200)].map(
     (text) => `odd ${text}`,
   );
@@ -141,7 +144,7 @@ test("every name leads to its service", async (context) => {
   }
 });
 
-test("on a phone nothing is wider than the window, and any column sorts", async (context) => {
+variant("on a phone nothing is wider than the window, and any column sorts", async (context) => {
   await register(`phone ${"x".repeat(200)}`, "passing", { Tags: ["y".repeat(200)] });
   await register("phone a", "warning");
   const phone = { viewport: { width: 390, height: 800 }, colorScheme: /** @type {const} */ ("dark") };
@@ -157,14 +160,14 @@ test("on a phone nothing is wider than the window, and any column sorts", async 
   await assertAccessible(page);
 });
 
-test("a name that browsers resolve is explained", async (context) => {
+variant("a name that browsers resolve is explained", async (context) => {
   await register("..", "passing");
   const page = await open(context, "dc1/services");
   await page.getByRole("link", { name: "..", exact: true }).click();
   await page.getByText('A browser cannot request the name "..".').waitFor();
 });
 
-test("five thousand services fill only as much of the page as somebody looks at", async (context) => {
+variant("five thousand services fill only as much of the page as somebody looks at", async (context) => {
   const nodes = Array.from({ length: 50 }, (_, at) => `many-services-${at}`);
   const all = Array.from({ length: 5_000 }, (_, at) => `many-${at}`);
   context.after(() => Promise.all(nodes.map((Node) => api("PUT", "/v1/catalog/deregister", { Node }))));

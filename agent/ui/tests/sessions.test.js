@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { before, test } from "node:test";
-import { api, assertAccessible, open, waitForValue } from "./browser.js";
+import { api, assertAccessible, open, variant, waitForValue } from "./browser.js";
 
 const ROOT = "ui-sessions/";
 const NODE = "ui-sessions Größe & <b>";
@@ -59,7 +59,7 @@ test("sessions are listed with what they mean, and ended after a question", asyn
   assert.deepEqual(await api("GET", `${kv("")}?keys`), [`${ROOT}released #1`]);
 });
 
-test("an address shows the sessions of one node", async (context) => {
+variant("an address shows the sessions of one node", async (context) => {
   await api("PUT", "/v1/catalog/register", { Node: NODE, Address: "127.0.0.1" });
   context.after(() => api("PUT", "/v1/catalog/deregister", { Node: NODE }));
   const there = await create(context, { Name: "ui-sessions there", Node: NODE, NodeChecks: [] });

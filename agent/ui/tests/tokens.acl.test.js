@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
-import { api, assertAccessible, management, openLoggedIn } from "./browser.js";
+import { api, assertAccessible, management, openLoggedIn, variant } from "./browser.js";
 
 const ANONYMOUS = "00000000-0000-0000-0000-000000000002";
 const asManager = { token: management };
@@ -86,7 +86,7 @@ test("a token is created, changed, cloned and deleted", async (context) => {
   assert.equal(await page.getByRole("row", { name }).count(), 1);
 });
 
-test("the list follows the cluster, and its address has the search", async (context) => {
+variant("the list follows the cluster, and its address has the search", async (context) => {
   const name = `tokens-live-${randomUUID()}`;
   const page = await openLoggedIn(context, "dc1/acls/tokens");
   await page.getByRole("searchbox").fill(`${name} web`);
@@ -103,7 +103,7 @@ test("the list follows the cluster, and its address has the search", async (cont
   await page.getByText("This token does not exist").waitFor();
 });
 
-test("another token can be used, and without acl:write everything is read-only", async (context) => {
+variant("another token can be used, and without acl:write everything is read-only", async (context) => {
   const name = `tokens-reader-${randomUUID()}`;
   const { AccessorID, SecretID } = await createToken({
     Description: name,
@@ -126,7 +126,7 @@ test("another token can be used, and without acl:write everything is read-only",
   }
 });
 
-test("the anonymous token and the own one cannot be deleted", async (context) => {
+variant("the anonymous token and the own one cannot be deleted", async (context) => {
   const page = await openLoggedIn(context, `dc1/acls/tokens/${ANONYMOUS}`);
   await page.getByText("It cannot be deleted.").waitFor();
   await page.getByRole("button", { name: "Clone" }).waitFor();
