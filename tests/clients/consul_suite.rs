@@ -203,6 +203,7 @@ fn check(module: &GoSuite) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn consuls_own_tests_of_its_go_client_pass() {
     check(&GO_SUITES[1]);
 }

@@ -122,7 +122,7 @@ fn cluster_with_names() -> Cluster {
 }
 
 #[test]
-fn dig_and_dnsperf_are_answered() {
+fn dig_is_answered() {
     let cluster = cluster_with_names();
     records(&cluster["D"]);
     codes(&cluster["D"]);
@@ -131,7 +131,6 @@ fn dig_and_dnsperf_are_answered() {
         let answer = dig(&cluster["D"], &format!("{name} {kind}"));
         (answer.status().to_owned(), !answer.answers().is_empty())
     });
-    load(&cluster);
 }
 
 fn records(d: &Agent) {
@@ -295,8 +294,10 @@ fn sizes(d: &Agent, e: &Agent) {
     assert_eq!(answer.answers().len(), MANY);
 }
 
-/// Sends many concurrent queries. None may be lost.
-fn load(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-all"]
+fn no_concurrent_query_of_dnsperf_is_lost() {
+    let cluster = cluster_with_names();
     let names = [
         "web.service.consul A",
         "many.service.consul SRV",

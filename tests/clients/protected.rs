@@ -178,6 +178,7 @@ fn curl_needs_the_ca_a_token_and_where_required_a_certificate() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_python_client_works_with_a_token_and_a_certificate() {
     let protected = Protected::start();
     let python = scripts::python(protected.cluster.folder(), "python");
@@ -189,6 +190,7 @@ fn a_python_client_works_with_a_token_and_a_certificate() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_node_client_works_with_a_token_and_a_certificate() {
     let protected = Protected::start();
     let program = scripts::node(protected.cluster.folder());

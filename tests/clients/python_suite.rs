@@ -8,6 +8,7 @@ use tests::{AddressBlock, binary, report_second_run};
 use crate::{run, scripts, source};
 
 #[test]
+#[ignore = "make test-all"]
 fn tests_of_py_consul_pass() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let folder = folder.path();

@@ -168,6 +168,7 @@ fn secret(env: &TestEnv, name: &str, key: &str) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_snapshot_on_s3_starts_a_new_cluster() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     std::fs::create_dir(folder.path().join("keep")).expect("a folder");
@@ -218,6 +219,7 @@ fn a_snapshot_on_s3_starts_a_new_cluster() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_schedule_takes_snapshots_and_deletes_old_ones() {
     let env = TestEnv::new("nightly");
     env.apply("c", json!({"servers": 1}));

@@ -85,6 +85,7 @@ fn create_again(env: &TestEnv, kind: Resource, name: &str) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn snapshots_and_restores_that_are_created_again_do_not_run_again() {
     let env = TestEnv::new("again");
     env.apply("c", json!({"servers": 1}));
@@ -128,6 +129,7 @@ fn snapshots_and_restores_that_are_created_again_do_not_run_again() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
     let env = TestEnv::new("refused-pods");
     env.apply("c", json!({"servers": 1}));
@@ -154,6 +156,7 @@ fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_claim_with_a_misspelt_class_is_named_and_retention_follows_the_spec() {
     let env = TestEnv::new("misspelt");
     env.apply(

@@ -129,6 +129,7 @@ fn expected_events(servers: usize) -> Vec<Vec<String>> {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn one_server_forms_a_cluster() {
     check_bootstrap(1);
 }
@@ -145,6 +146,7 @@ fn five_servers_form_a_cluster() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn two_clusters_in_one_namespace_stay_separate() {
     let env = TestEnv::new("two-clusters");
     let (left, right) = (
@@ -163,6 +165,7 @@ fn two_clusters_in_one_namespace_stay_separate() {
 /// The bootstrap continues after the operator was killed at any step. The test kills it after every new Event: each
 /// step and each result of a step has one.
 #[test]
+#[ignore = "make test-all"]
 fn a_bootstrap_survives_killing_the_operator_at_every_step() {
     let env = TestEnv::new("operator-killed");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");

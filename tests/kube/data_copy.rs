@@ -7,6 +7,7 @@ use tests::{Kube, TestEnv};
 use crate::secure::{get_with_token, secret_value, with_security};
 
 #[test]
+#[ignore = "make test-all"]
 fn a_new_cluster_starts_with_the_data_of_another_one() {
     let env = TestEnv::new("data-copy");
     env.apply("old", with_security(json!({"servers": 1})));

@@ -100,7 +100,7 @@ macro_rules! fault_tests {
     )*};
 }
 
-// The first tier has each fault once. `operator/tests/kube` injects them in every round of a bootstrap.
+// `operator/tests/kube` injects these faults in every round of a bootstrap.
 fault_tests! {
     #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_it_forms_the_cluster: "pod", "Bootstrapping", Fault::Pod;
@@ -111,6 +111,7 @@ fault_tests! {
     #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_replication_is_verified: "pod", "Verifying", Fault::Pod;
     bootstrap_survives_deleting_pod_0_while_it_is_replaced: "pod", "Rotating", Fault::Pod;
+    #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_it_forms_the_cluster: "container", "Bootstrapping", Fault::Container;
     #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_others_start: "container", "Expanding", Fault::Container;
@@ -129,6 +130,7 @@ fn losing_volume_0_while_it_forms_never_starts_a_second_bootstrap() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn losing_volume_0_while_others_start_never_starts_a_second_bootstrap() {
     first_server_loses_its_volume("Expanding");
 }
@@ -221,6 +223,7 @@ fn a_cluster_survives_deleting_all_pods_at_once() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn manual_changes_of_the_statefulset_are_reverted() {
     let env = TestEnv::new("hand-edit");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");
@@ -257,6 +260,7 @@ fn manual_changes_of_the_statefulset_are_reverted() {
 
 /// Without a check, that is. The image that helps is checked, and then replaces the first server and the others.
 #[test]
+#[ignore = "make test-all"]
 fn a_missing_image_stops_the_update_at_the_first_server() {
     let env = TestEnv::new("bad-image");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");

@@ -34,6 +34,7 @@ fn wait_until_deleted(env: &TestEnv, name: &str) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_recreated_cluster_adopts_its_volumes() {
     let env = TestEnv::new("adopted");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");
@@ -81,6 +82,7 @@ fn delete_in_phase(phase: &str) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_cluster_deleted_while_it_forms_leaves_only_its_volumes() {
     delete_in_phase("Bootstrapping");
 }
@@ -98,6 +100,7 @@ fn a_cluster_deleted_while_its_first_server_is_replaced_leaves_only_its_volumes(
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn volumes_are_deleted_with_the_cluster_if_the_spec_says_so() {
     let env = TestEnv::new("volumes-go");
     env.apply(
@@ -144,6 +147,7 @@ fn hibernate_and_wake(env: &TestEnv) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_cluster_scales_from_three_to_five_servers_and_back_and_hibernates() {
     let env = TestEnv::new("scaled");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");

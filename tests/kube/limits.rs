@@ -33,6 +33,7 @@ fn a_missing_storage_class_is_reported() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn an_exceeded_quota_is_reported_until_it_is_raised() {
     let env = TestEnv::new("quota");
     // Room for the operator and one server.

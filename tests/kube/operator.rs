@@ -46,6 +46,7 @@ fn a_terminated_operator_releases_its_lease() {
 
 /// An operator outside of the cluster reaches agents through the API server.
 #[test]
+#[ignore = "make test-all"]
 fn an_operator_outside_of_the_cluster_forms_a_cluster() {
     let env = TestEnv::with(
         "outside",

@@ -205,6 +205,7 @@ fn check_report(plugin: &Plugin<'_>) {
 
 /// The servers only speak HTTPS, and the browser does not have to know their authority.
 #[test]
+#[ignore = "make test-all"]
 fn the_web_interface_stays_at_its_address_when_a_server_goes_away() {
     let env = TestEnv::new("plugin-ui");
     let plugin = Plugin::in_env(&env);
@@ -242,6 +243,7 @@ fn the_web_interface_stays_at_its_address_when_a_server_goes_away() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn the_plugin_takes_snapshots_pauses_and_restarts() {
     let env = TestEnv::new("plugin-changes");
     let plugin = Plugin::in_env(&env);

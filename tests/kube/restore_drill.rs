@@ -89,6 +89,7 @@ fn confirm_clone(original: &TestEnv, drill: &TestEnv, mut spec: Value) -> Value 
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
     let original = TestEnv::new("original");
     original.apply("c", json!({"servers": 3}));

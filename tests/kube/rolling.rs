@@ -95,6 +95,7 @@ fn agents_of_the_release_before_are_upgraded() {
 
 /// The operator of release 0.3.0 upgrades the agents. After that, today's operator takes over.
 #[test]
+#[ignore = "make test-all"]
 fn the_operator_of_the_release_before_is_upgraded_after_the_agents() {
     let options = Options {
         helm: vec!["--set".into(), "image.tag=0.3.0".into()],

@@ -50,6 +50,7 @@ fn value(env: &TestEnv, pod: &str, key: &str) -> Option<String> {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
     let env = TestEnv::new("second");
     env.apply("c", json!({"servers": 1}));

@@ -330,6 +330,7 @@ fn start_unmanaged_client(env: &TestEnv, node: &str) {
 
 /// Security is enabled in an order in which all agents can communicate at any time.
 #[test]
+#[ignore = "make test-all"]
 fn security_can_be_enabled_on_a_running_cluster() {
     let env = TestEnv::new("secured");
     env.apply("c", json!({"servers": 3, "clients": 1}));

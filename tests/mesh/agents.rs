@@ -64,6 +64,7 @@ fn a_server_configures_a_proxy_of_the_catalog_over_tls() {
 
 /// As Nomad's sidecars do in bridge mode.
 #[test]
+#[ignore = "make test-all"]
 fn envoy_reaches_its_agent_through_a_unix_socket_and_gets_the_tls_versions_of_the_mesh() {
     let mut mesh = Mesh::new();
     let socket = format!("unix://{}", mesh.cluster.path("grpc.sock").display());

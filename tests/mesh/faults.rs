@@ -146,6 +146,7 @@ fn the_agent_restarts_without_a_failed_request() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn sidecars_work_while_the_servers_are_of_the_last_release() {
     if !unless_consul("cannot join them") {
         return;
@@ -200,6 +201,7 @@ fn an_intention_does_not_wait_for_a_certificate_of_another_service() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_prepared_query_keeps_its_instances_while_their_datacenter_does_not_answer() {
     if !unless_consul("drops them") {
         return;

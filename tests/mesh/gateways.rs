@@ -93,6 +93,7 @@ fn an_ingress_gateway_gets_its_certificate_from_an_sds_server() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_terminating_gateway_presents_a_client_certificate() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();

@@ -280,6 +280,7 @@ async fn a_cluster_without_security_has_no_secret_to_rebuild() {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn a_rebuild_completes_despite_a_fault_in_any_request() {
     let start = FakeKube::new(json!({"servers": 3}));
     rest(&start).await;

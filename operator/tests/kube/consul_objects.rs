@@ -491,6 +491,7 @@ async fn an_invalid_entry_is_reported_in_the_agents_words() {
 /// The operator is interrupted at each write. There is one object in the end, and the resource
 /// knows it.
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn objects_are_created_once_despite_an_interruption_at_any_request() {
     for cut in [Cut::Before, Cut::After, Cut::Conflict] {
         for at in 0..8 {

@@ -25,6 +25,7 @@ fn when_scaled(world: &World) -> Value {
 /// The spec lets Kubernetes delete the volumes of removed pods. That must not happen here, wherever
 /// an operator ends.
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn volumes_outlive_a_hibernation_with_a_fault_in_any_request() {
     let spec = json!({"servers": 3, "clients": 1, "storage": {"retain": {"whenScaled": "Delete"}}});
     let start = FakeKube::new(spec);

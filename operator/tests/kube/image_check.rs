@@ -214,6 +214,7 @@ async fn a_check_whose_pod_was_deleted_is_repeated() {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn an_image_change_ends_the_same_despite_a_fault_in_any_request() {
     let start = settled(three()).await;
     start.world().change("image", json!("agent:2"));

@@ -139,6 +139,7 @@ async fn in_every_round(servers: usize, what: &str, fault: impl Fn(&FakeKube)) {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn pod_0_deleted_in_any_round_forms_no_second_cluster() {
     for servers in [1, 3] {
         in_every_round(servers, "pod 0 deleted", |platform| {
@@ -153,6 +154,7 @@ async fn pod_0_deleted_in_any_round_forms_no_second_cluster() {
 
 /// The kubelet restarts the container with its old arguments.
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn the_container_of_pod_0_restarted_in_any_round_forms_no_second_cluster() {
     in_every_round(3, "container 0 killed", |platform| {
         platform.world().agents.kill("demo-server-0")
@@ -175,6 +177,7 @@ async fn all_pods_deleted_at_once_come_back_as_one_cluster() {
 
 /// Somebody edits, scales or rolls back the StatefulSet.
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn manual_changes_of_the_stateful_set_are_reverted() {
     in_every_round(3, "set edited", |platform| {
         let mut world = platform.world();

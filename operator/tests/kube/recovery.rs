@@ -113,6 +113,7 @@ async fn recovery_needs_the_expected_survivor() {
 
 /// The result is one cluster with the survivor's data.
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn a_recovery_completes_despite_a_fault_in_any_request() {
     let start = FakeKube::new(three());
     let operator = start.operator();

@@ -98,6 +98,7 @@ async fn a_refused_setting_is_reported_and_the_former_one_stays_in_use() {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn a_reload_is_completed_despite_a_fault_in_any_request() {
     let start = FakeKube::new(unprotected(1));
     assert!(start.settle(&start.operator()).await, "{}", start.why());

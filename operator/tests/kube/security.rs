@@ -115,6 +115,7 @@ async fn an_old_cluster_is_unchanged_until_the_spec_enables_security() {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn security_is_enabled_despite_a_fault_in_any_request() {
     let start = FakeKube::new(unprotected(3));
     rest(&start).await;

@@ -440,6 +440,7 @@ fn safety_rules_hold_under_random_faults() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn the_same_seed_gives_the_same_run() {
     for seed in [1, 2, 3] {
         let (one, other) = (simulate(seed, false), simulate(seed, false));

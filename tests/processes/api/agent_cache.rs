@@ -122,6 +122,7 @@ fn identical_blocking_queries_of_a_client_are_one_at_the_server() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_watcher_that_shares_a_shorter_request_waits_for_its_own_time() {
     let cluster = server_and_client("", "");
     let (server, client) = (&cluster["A"], cluster["B"].http());

@@ -102,6 +102,7 @@ fn cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn without_a_quorum_results_show_their_age_and_max_stale_holds() {
     let settings = r#"dns_config { use_cache = true max_stale = "2s" } performance { rpc_hold_timeout = "200ms" }"#;
     let mut cluster = with_client(settings);

@@ -43,6 +43,7 @@ fn curl(agent: &Agent, flags: &[&str], path: &str) -> String {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn no_read_load_makes_a_server_suspect_or_ends_a_session() {
     // One core, so that the load is the same on every machine, and leaves other tests theirs.
     let (cluster, _) = with_catalog(6000, &["-hcl", "performance { request_threads = 1 }"]);
@@ -83,6 +84,7 @@ fn no_read_load_makes_a_server_suspect_or_ends_a_session() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_long_list_is_the_same_however_it_is_sent_and_whoever_is_asked() {
     let (cluster, catalog) = with_catalog(1500, &[]);
     let (server, client) = (&cluster["A"], &cluster["B"]);

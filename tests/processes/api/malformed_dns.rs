@@ -342,6 +342,7 @@ fn incomplete_messages_over_tcp_do_not_affect_later_queries() {
 
 /// Idle connections use slots only until their timeout, and never affect queries over UDP.
 #[test]
+#[ignore = "make test-all"]
 fn tcp_connections_over_the_limit_are_closed_at_once() {
     // The same as in the server.
     const CONNECTIONS_MAX: usize = 1024;

@@ -82,6 +82,7 @@ fn writes_over_the_limit_are_refused_at_once_and_not_applied() {
 
 /// Two of four servers are stopped: there is no quorum, but a follower that knows its leader.
 #[test]
+#[ignore = "make test-all"]
 fn a_follower_passes_on_the_leaders_refusal_and_queues_nothing() {
     let mut cluster = Cluster::new();
     // The load delays heartbeats. A follower that misses them would have no leader to forward to.

@@ -97,6 +97,7 @@ fn settings_are_replicated_and_applied_and_health_is_reported() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn an_isolated_server_returns_without_disturbing_the_leader() {
     let cluster = Cluster::formed();
     let leader = cluster.leader_among(&SERVERS);

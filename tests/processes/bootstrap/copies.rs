@@ -75,6 +75,7 @@ fn copies_of_a_running_cluster_are_refused() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn copies_of_a_frozen_cluster_wait_and_are_refused() {
     let mut cluster = cluster_and_copies();
     for name in SERVERS {

@@ -75,6 +75,7 @@ fn a_snapshot_of_a_cluster_with_the_same_node_names_is_restored_and_the_log_stan
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_server_without_its_data_folder_is_registered_under_its_new_id() {
     let mut cluster = Cluster::formed();
     let former = cluster["C"].node_id();

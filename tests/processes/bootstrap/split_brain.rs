@@ -13,6 +13,7 @@ const ROUNDS: usize = 5;
 const ISOLATION: Duration = Duration::from_secs(4);
 
 #[test]
+#[ignore = "make test-all"]
 fn a_server_that_lost_its_log_never_elects_itself() {
     let mut random = Random::new(seed());
     let mut cluster = Cluster::bootstrapped();

@@ -46,6 +46,7 @@ fn a_first_server_without_its_raft_folder_joins_the_existing_cluster() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_first_server_without_data_and_join_addresses_is_taken_back_by_the_others() {
     let mut cluster = Cluster::new();
     let (a, flags) = (cluster.address("A"), ["-server", "-bootstrap-expect=3"]);

@@ -54,6 +54,7 @@ fn a_stray_bootstrap_server_joins_the_cluster() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_client_without_servers_moves_to_another_cluster() {
     let mut cluster = servers(&["A"]);
     cluster["B"].start(&["-server", "-bootstrap"]);
@@ -75,6 +76,7 @@ fn a_client_without_servers_moves_to_another_cluster() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_first_server_that_bootstraps_again_without_its_data_is_found_and_taken_back() {
     let mut cluster = servers(&SERVERS);
     for number in 0..30 {

@@ -43,6 +43,7 @@ fn rebuild_primary(cluster: &mut Cluster) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_rebuilt_primary_is_joined_after_its_restore_or_on_request() {
     let mut cluster = federation();
     let file = cluster.path("dc1.snap").display().to_string();

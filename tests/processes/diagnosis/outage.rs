@@ -77,6 +77,7 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
 
 /// A backup that copies file by file may have a record of commits that is newer than its log.
 #[test]
+#[ignore = "make test-all"]
 fn servers_that_all_lack_committed_entries_are_recovered() {
     let mut cluster = servers(&SERVERS);
     cluster["A"].put("/v1/kv/early", "1");
@@ -122,6 +123,7 @@ fn servers_that_all_lack_committed_entries_are_recovered() {
 
 /// The follower still gets heartbeats.
 #[test]
+#[ignore = "make test-all"]
 fn a_lost_quorum_is_recovered_when_the_leader_and_a_follower_remain() {
     let all = ["A", "B", "C", "D", "E"];
     let mut cluster = servers(&all);
@@ -143,6 +145,7 @@ fn a_lost_quorum_is_recovered_when_the_leader_and_a_follower_remain() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_quorum_that_returns_makes_the_recovery_void() {
     // A leads, and keeps that role without a quorum.
     let mut cluster = Cluster::bootstrapped();
@@ -178,6 +181,7 @@ fn a_quorum_that_returns_makes_the_recovery_void() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_server_without_data_cannot_resolve_tokens_and_does_not_prevent_a_recovery() {
     let mut cluster = Cluster::new();
     let acl = r#"-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" } }"#;
@@ -214,6 +218,7 @@ fn a_server_without_data_cannot_resolve_tokens_and_does_not_prevent_a_recovery()
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn agents_without_a_cluster_say_what_they_wait_for() {
     let mut cluster = Cluster::new();
     cluster["D"].start(&[]);

@@ -102,6 +102,7 @@ fn set_aside(cluster: &Cluster, remedy: &Remedy, number: usize, node: &str) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
     let mut cluster = secured();
     let a = cluster.address("A");
@@ -172,6 +173,7 @@ fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn an_agent_without_servers_is_diagnosed_with_its_recovery_token() {
     let mut cluster = secured();
     cluster["D"].start(&[]);

@@ -230,6 +230,7 @@ fn a_client_gets_a_certificate_and_renews_it_while_in_use() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn agents_without_an_agent_certificate_have_no_access() {
     let mut cluster = one_server(STRICT, ALLOW_TLS);
     // TLS without a certificate.
@@ -264,6 +265,7 @@ fn agents_without_an_agent_certificate_have_no_access() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_client_requests_certificates_from_trusted_servers_only() {
     let mut cluster = one_server(STRICT, ALLOW_TLS);
     Authority::new(&cluster, "other.pem");
@@ -294,6 +296,7 @@ fn a_client_requests_certificates_from_trusted_servers_only() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn clients_report_that_servers_do_not_issue_certificates() {
     let mut cluster = one_server("", "");
     let file = configure(&cluster, "D", "ca.pem", "", REQUEST_TLS);

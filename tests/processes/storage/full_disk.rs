@@ -89,6 +89,7 @@ fn a_leader_with_a_full_disk_hands_over_and_recovers_when_there_is_room() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_server_killed_with_a_full_disk_loses_no_write() {
     if !tests::as_root() {
         return;
@@ -117,6 +118,7 @@ fn a_server_killed_with_a_full_disk_loses_no_write() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn the_only_server_refuses_writes_and_answers_reads_until_there_is_room() {
     if !tests::as_root() {
         return;
@@ -163,6 +165,7 @@ fn the_only_server_refuses_writes_and_answers_reads_until_there_is_room() {
 
 /// The log grows with every write, and the state does not.
 #[test]
+#[ignore = "make test-all"]
 fn a_value_that_is_overwritten_does_not_fill_a_small_disk() {
     if !tests::as_root() {
         return;
@@ -192,6 +195,7 @@ fn a_value_that_is_overwritten_does_not_fill_a_small_disk() {
 
 /// More concurrent writes than the last segment has room for: Raft has accepted some that still wait for the disk.
 #[test]
+#[ignore = "make test-all"]
 fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
     if !tests::as_root() {
         return;

@@ -80,6 +80,7 @@ fn a_majority_whose_disks_went_back_elects_nobody_who_lacks_a_write() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_majority_whose_disks_went_back_waits_for_a_frozen_server() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     cluster["A"].signal(Signal::STOP);
@@ -100,6 +101,7 @@ fn a_majority_whose_disks_went_back_waits_for_a_frozen_server() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_majority_whose_disks_went_back_learns_from_a_server_that_has_moved() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     cluster["A"].kill();
@@ -140,6 +142,7 @@ fn a_first_server_that_went_back_to_its_bootstrap_does_not_elect_itself() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_majority_that_went_back_unseen_never_overwrites_the_intact_server() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     cluster["A"].kill();
@@ -208,6 +211,7 @@ fn old_voters_that_return_after_a_recovery_elect_nobody() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn servers_that_cannot_elect_a_leader_name_the_missing_one() {
     let mut cluster = Cluster::formed();
     for name in SERVERS {

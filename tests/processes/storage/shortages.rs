@@ -175,6 +175,7 @@ fn a_server_without_inodes_says_so_and_recovers() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn an_agent_waits_for_threads_at_its_start_and_needs_no_new_ones_later() {
     const GIB: u64 = 1 << 30;
     let mut cluster = Cluster::new();

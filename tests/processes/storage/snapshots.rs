@@ -68,6 +68,7 @@ fn a_follower_that_missed_purged_entries_catches_up_with_a_snapshot() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     let (mut cluster, config) = cluster_with_frequent_snapshots();
     let flags = ["-server", "-config-file", &config];
@@ -100,6 +101,7 @@ fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
 
 /// Load balancers and rolling updates rely on this: a ready server must not serve an old state.
 #[test]
+#[ignore = "make test-all"]
 fn a_restarted_follower_is_ready_only_when_it_has_almost_caught_up() {
     let mut cluster = Cluster::formed();
     cluster["B"].kill();
@@ -194,6 +196,7 @@ fn bytes_read(server: &Agent) -> u64 {
 
 /// Compares the contents of a snapshot key by key. The cost of a restart must not depend on the number of past writes.
 #[test]
+#[ignore = "make test-all"]
 fn a_large_state_survives_a_snapshot_and_a_restart_reads_only_the_snapshot_and_the_log() {
     let (mut cluster, config) = cluster_with_frequent_snapshots();
     let flags = ["-server", "-config-file", &config];

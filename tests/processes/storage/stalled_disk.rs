@@ -33,6 +33,7 @@ fn wait_for_status(agent: &Agent, code: i32, part: &str) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_stall_during_a_vote_is_named_as_such_and_fails_no_liveness_probe() {
     if !tests::as_root() {
         return;
@@ -102,6 +103,7 @@ fn requests_that_wait_for_the_disk_hold_up_neither_gossip_nor_other_requests() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn sigterm_and_a_leave_end_an_agent_whose_disk_is_stalled() {
     if !tests::as_root() {
         return;

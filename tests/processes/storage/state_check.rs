@@ -82,6 +82,7 @@ fn servers_agree_however_they_got_their_state_also_under_load() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_server_that_differs_is_named_until_its_data_is_moved_aside() {
     const ALARM: &str = "The state of server C differs from that of the majority";
     let mut cluster = Cluster::bootstrapped();

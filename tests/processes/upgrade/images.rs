@@ -50,6 +50,7 @@ fn context(program: &str, folder: &Path, more: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn an_image_holds_its_program_and_no_other() {
     for program in ["agent", "operator"] {
         let folder = tempfile::tempdir().expect("room");
@@ -77,6 +78,7 @@ fn an_image_holds_its_program_and_no_other() {
 
 /// The image for debugging keeps the shell of its base: nothing in the context replaces a folder or link of that base.
 #[test]
+#[ignore = "make test-all"]
 fn an_image_on_a_base_adds_only_the_program() {
     let folder = tempfile::tempdir().expect("room");
     let found = context("agent", &folder.path().join("image"), &["program-only"]);

@@ -185,6 +185,7 @@ fn the_example_of_a_configuration_is_valid() {
 
 /// The same sources make the same files, so that anybody can check a release.
 #[test]
+#[ignore = "make test-all"]
 fn archives_and_packages_are_reproducible() {
     let folder = tempfile::tempdir().expect("room");
     let programs = folder.path().join("programs");

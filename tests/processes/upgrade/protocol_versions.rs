@@ -161,6 +161,7 @@ fn a_connection_of_another_version_is_closed() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_request_of_another_version_is_refused() {
     let cluster = quiet_cluster();
     cluster["A"].put("/v1/kv/key", "value");
@@ -182,6 +183,7 @@ fn a_request_of_another_version_is_refused() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn raft_messages_of_another_version_are_refused() {
     let cluster = quiet_cluster();
     cluster["A"].put("/v1/kv/key", "value");
@@ -220,6 +222,7 @@ fn raft_messages_of_another_version_are_refused() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn gossip_of_another_version_is_dropped() {
     let cluster = quiet_cluster();
     cluster["A"].put("/v1/kv/key", "value");

@@ -64,6 +64,7 @@ fn a_rebuild_keeps_user_certificates() {
 
 /// Also while one of the mounted Secrets is one change behind.
 #[test]
+#[ignore = "make test-all"]
 fn a_loss_during_any_rotation_disconnects_nobody() {
     let annotations = [
         gossip_key::ROTATE_KEY,

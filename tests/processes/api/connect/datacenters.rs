@@ -139,6 +139,7 @@ fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn the_intermediate_certificate_is_renewed_before_it_expires() {
     let (dc1, dc2) = (primary(), secondary());
     // `SkipValidate` allows a shorter lifetime than Consul's minimum.

@@ -50,6 +50,7 @@ fn bootstrap_continues_after_killing_the_operator_at_every_step() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn random_kills_lose_no_acknowledged_write() {
     const ROUNDS: usize = 60;
     let cluster = LocalCluster::new("{servers: 3, clients: 1}");
@@ -120,6 +121,7 @@ fn start_second_bootstrap_server(cluster: &LocalCluster, data: &Path) -> Child {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_second_bootstrap_server_joins_the_cluster_again() {
     let cluster = LocalCluster::new("{servers: 3}");
     cluster.operator("up", &["--detach"]).success();
@@ -215,6 +217,7 @@ fn a_refused_server_of_another_cluster_is_reported_and_the_cluster_stays_ready()
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn status_says_when_nothing_heals_and_its_remedy_works() {
     let cluster = LocalCluster::new("{servers: 3}");
     cluster.operator("up", &["--detach"]).success();

@@ -122,6 +122,7 @@ fn a_lost_quorum_is_recovered_with_the_token_of_the_condition() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn unreadable_data_is_moved_aside_only_on_request() {
     let cluster = LocalCluster::new("{servers: 3}");
     let mut up = cluster.up();

@@ -139,6 +139,7 @@ fn assert_client_write_is_on_all_servers(cluster: &LocalCluster) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn killed_agents_are_restarted_and_file_changes_are_applied() {
     let cluster = LocalCluster::new("{servers: 3, clients: 1, updatePolicy: {minReadySeconds: 0}}");
     let mut up = cluster.up();
@@ -244,6 +245,7 @@ fn a_single_server_runs_without_the_flag_and_gives_a_warning() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn without_a_file_three_servers_and_two_clients_start() {
     let cluster = LocalCluster::new("{}");
     let mut arguments = cluster.arguments("up");

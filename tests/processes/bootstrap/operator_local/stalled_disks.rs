@@ -10,6 +10,7 @@ use super::local::LocalCluster;
 const PAUSE: Duration = Duration::from_secs(40);
 
 #[test]
+#[ignore = "make test-all"]
 fn a_pause_of_all_disks_is_survived_and_the_operator_changes_nothing() {
     if !tests::as_root() {
         return;

@@ -316,6 +316,7 @@ fn a_global_login_token_is_valid_in_both_datacenters_until_its_logout() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn replication_with_a_read_only_token_copies_nothing_and_reports_the_error() {
     let both = Datacenters::new("11111111-2222-3333-4444-555555555555");
     let error = |wanted: &str| {
