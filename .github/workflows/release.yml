@@ -103,6 +103,11 @@ jobs:
           push-to-registry: true
       - uses: actions/attest-build-provenance@v3
         with:
+          subject-name: ${{ env.REGISTRY }}/consul
+          subject-digest: ${{ steps.digests.outputs.consul }}
+          push-to-registry: true
+      - uses: actions/attest-build-provenance@v3
+        with:
           subject-name: ${{ env.REGISTRY }}/charts/consulcluster-operator
           subject-digest: ${{ steps.digests.outputs.chart }}
           push-to-registry: true

@@ -86,7 +86,7 @@ fn publishing_reports_the_digests_of_images_and_chart() {
     publish.env("TAG", concat!("v", env!("CARGO_PKG_VERSION")));
     publish.env("REGISTRY", "registry.invalid/owner");
     let (image, chart) = (digest("1"), digest("2"));
-    let expected = format!("agent={image}\noperator={image}\nchart={chart}\n");
+    let expected = format!("agent={image}\noperator={image}\nconsul={image}\nchart={chart}\n");
     assert_eq!(output_of(publish.arg("index")), expected);
 }
 
