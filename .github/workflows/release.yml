@@ -8,6 +8,8 @@ permissions:
   contents: read
 env:
   TAG: ${{ github.ref_name }}
+  # In a private repository, attestations need GitHub Enterprise Cloud, and fail without it.
+  ATTEST: ${{ github.event.repository.visibility == 'public' }}
 defaults:
   run:
     shell: bash
@@ -92,21 +94,25 @@ jobs:
       - id: digests
         run: deploy/release/publish index >>"$GITHUB_OUTPUT"
       - uses: actions/attest-build-provenance@v3
+        if: env.ATTEST == 'true'
         with:
           subject-name: ${{ env.REGISTRY }}/agent
           subject-digest: ${{ steps.digests.outputs.agent }}
           push-to-registry: true
       - uses: actions/attest-build-provenance@v3
+        if: env.ATTEST == 'true'
         with:
           subject-name: ${{ env.REGISTRY }}/operator
           subject-digest: ${{ steps.digests.outputs.operator }}
           push-to-registry: true
       - uses: actions/attest-build-provenance@v3
+        if: env.ATTEST == 'true'
         with:
           subject-name: ${{ env.REGISTRY }}/consul
           subject-digest: ${{ steps.digests.outputs.consul }}
           push-to-registry: true
       - uses: actions/attest-build-provenance@v3
+        if: env.ATTEST == 'true'
         with:
           subject-name: ${{ env.REGISTRY }}/charts/consulcluster-operator
           subject-digest: ${{ steps.digests.outputs.chart }}
@@ -128,6 +134,7 @@ jobs:
           name: dist
           path: target/dist
       - uses: actions/attest-build-provenance@v3
+        if: env.ATTEST == 'true'
         with:
           subject-path: target/dist/*
       - run: deploy/release/publish page
