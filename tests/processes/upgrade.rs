@@ -1,6 +1,7 @@
 //! Releases: their files, data, names and protocols, and the move from Consul.
 
 mod data_dirs;
+mod entry_point;
 mod images;
 mod migration;
 mod mixed_versions;
