@@ -22,7 +22,8 @@ up() {
             printf -- '- role: worker\n'
         done
     } >"$state/kind.yaml"
-    "$bin/kind" create cluster --name "$name" --config "$state/kind.yaml" --kubeconfig "$state/kubeconfig" --wait 5m >&2
+    "$bin/kind" create cluster --name "$name" --config "$state/kind.yaml" --kubeconfig "$state/kubeconfig" --wait 5m \
+        ${NODE_IMAGE:+--image "$NODE_IMAGE"} >&2
     docker cp --follow-link "$name-control-plane:/usr/bin/kubectl" "$bin/kubectl" >&2
     ((nodes == 1)) || use_all_nodes >&2
     echo "$state/kubeconfig"
