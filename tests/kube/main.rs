@@ -27,3 +27,14 @@ mod secure;
 mod tutorial;
 mod volumes;
 mod webhook;
+
+/// Fails a test that cannot run on kind, so that it does not pass without checking anything.
+#[track_caller]
+fn require_bare_provider() {
+    let provider = tests::testbed(&["provider"]).expect("a provider");
+    assert_eq!(
+        provider.trim(),
+        "bare",
+        "this test needs PROVIDER=bare: list it in `unsupported` in tests/kube/kind/provider.sh"
+    );
+}

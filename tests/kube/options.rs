@@ -1,6 +1,5 @@
 //! What the spec adds to the Services and pods of a cluster, and what is left when it no longer does.
 
-use std::net::UdpSocket;
 use std::process::Command;
 
 use hickory_proto::rr::RecordType;
@@ -53,44 +52,6 @@ fn use_dns_in_pod(env: &TestEnv, address: &str) {
     let list = Resource::PODS.list(&env.namespace);
     env.kube.create(&list, &pod).expect("a pod");
     env.wait_phase_of(Resource::PODS, "asks", "Succeeded");
-}
-
-/// Runs a CoreDNS with the configuration in the documentation. Addresses of Services can only be reached from a node: this
-/// machine is one with the provider that needs no Docker, which also has the program.
-fn use_documented_coredns(env: &TestEnv, address: &str) {
-    let nodes = env.node_addresses();
-    if !nodes
-        .iter()
-        .any(|node| UdpSocket::bind((node.as_str(), 0)).is_ok())
-    {
-        println!("this machine is no node: the configuration of CoreDNS is not tested");
-        return;
-    }
-    if Command::new("coredns").arg("-version").output().is_err() {
-        println!("there is no CoreDNS: its configuration is not tested");
-        return;
-    }
-    let page =
-        std::fs::read_to_string(source_path("docs/kubernetes/networking.md")).expect("a page");
-    let start = page.find("consul:53 {").expect("a server block");
-    let length = page[start..].find("\n}").expect("its end") + 2;
-    let addresses = AddressBlock::take();
-    let server = addresses.socket(1, 5300);
-    let (ip, port) = (server.ip(), server.port());
-    let block = page[start..start + length]
-        .replace(":53 {", &format!(":{port} {{\n    bind {ip}"))
-        .replace("10.96.0.53", address);
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let file = folder.path().join("Corefile");
-    std::fs::write(&file, block).expect("written");
-    let mut command = Command::new("coredns");
-    command.arg("-conf").arg(&file);
-    let _coredns = Process::start("coredns", command);
-    wait_for("CoreDNS has an answer", || {
-        let answer = tests::resolve_at(server, "consul.service.consul.", RecordType::A);
-        let found = !answer.answers.is_empty();
-        found.then_some(()).ok_or(format!("{answer:?}"))
-    });
 }
 
 /// Ports that the NetworkPolicy opens.
@@ -176,7 +137,6 @@ fn services_policies_and_sidecars_follow_the_spec() {
         found.then_some(()).ok_or_else(|| dns["spec"].to_string())
     });
     use_dns_in_pod(&env, &address);
-    use_documented_coredns(&env, &address);
 
     let patch = json!({"metadata": {"annotations": {"example.com/cloud": "1"}}});
     env.kube.patch(&service("c"), &patch).expect("annotated");
@@ -214,4 +174,38 @@ fn services_policies_and_sidecars_follow_the_spec() {
         "the pods were updated although nothing changed for them"
     );
     change_cpu_request(&env, spec);
+}
+
+/// Addresses of Services can only be reached from a node. With the provider `bare`, the tests run on one, and have CoreDNS.
+#[test]
+fn coredns_with_the_documented_configuration_resolves_services() {
+    crate::require_bare_provider();
+    let env = TestEnv::new("coredns");
+    env.apply("c", json!({"servers": 1, "dns": {}}));
+    env.wait_ready("c");
+    let service = Resource::SERVICES.one(&env.namespace, "c-dns");
+    let service = env.kube.get(&service).expect("the Service for DNS");
+    let address = service["spec"]["clusterIP"].as_str().expect("an address");
+
+    let page =
+        std::fs::read_to_string(source_path("docs/kubernetes/networking.md")).expect("a page");
+    let start = page.find("consul:53 {").expect("a server block");
+    let length = page[start..].find("\n}").expect("its end") + 2;
+    let addresses = AddressBlock::take();
+    let server = addresses.socket(1, 5300);
+    let (ip, port) = (server.ip(), server.port());
+    let block = page[start..start + length]
+        .replace(":53 {", &format!(":{port} {{\n    bind {ip}"))
+        .replace("10.96.0.53", address);
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let file = folder.path().join("Corefile");
+    std::fs::write(&file, block).expect("written");
+    let mut command = Command::new("coredns");
+    command.arg("-conf").arg(&file);
+    let _coredns = Process::start("coredns", command);
+    wait_for("CoreDNS has an answer", || {
+        let answer = tests::resolve_at(server, "consul.service.consul.", RecordType::A);
+        let found = !answer.answers.is_empty();
+        found.then_some(()).ok_or(format!("{answer:?}"))
+    });
 }

@@ -111,9 +111,7 @@ fn wait_advertised(env: &TestEnv, token: &str, is_expected: impl Fn(&str) -> boo
 #[test]
 #[ignore = "make test-all"]
 fn a_machine_joins_through_host_ports() {
-    let Some(machine) = Machine::start() else {
-        return;
-    };
+    let machine = Machine::start();
     let env = TestEnv::new("host-ports");
     allow_host_access(&env);
     let access = json!({"type": "HostPort", "certificateNames": ["consul.example", "10.0.0.1"]});
@@ -137,9 +135,7 @@ fn a_machine_joins_through_host_ports() {
 #[test]
 #[ignore = "make test-all"]
 fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
-    let Some(machine) = Machine::start() else {
-        return;
-    };
+    let machine = Machine::start();
     let env = TestEnv::new("balancers");
     allow_host_access(&env);
     let spec = json!({"servers": 3, "clientDaemonSet": true, "dns": {}});

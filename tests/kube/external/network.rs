@@ -62,13 +62,10 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// None with the provider `kind`, whose network belongs to Docker.
-    pub(super) fn start() -> Option<Self> {
+    /// Panics with the provider `kind`, whose network belongs to Docker.
+    pub(super) fn start() -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(200);
-        if testbed(&["provider"]).expect("a provider").trim() != "bare" {
-            println!("machines beside the nodes need PROVIDER=bare");
-            return None;
-        }
+        crate::require_bare_provider();
         let logs = PathBuf::from(testbed(&["logs"]).expect("a directory").trim());
         let name = logs.parent().and_then(Path::file_name).expect("a name");
         let name = name.to_string_lossy();
@@ -99,7 +96,7 @@ impl Machine {
                 "nsenter --net={node} iptables -w -t nat -A POSTROUTING -s 10.244.0.0/16 -d {address} -j MASQUERADE"
             ));
         }
-        Some(machine)
+        machine
     }
 
     /// A command that runs on this machine.

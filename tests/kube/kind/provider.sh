@@ -3,6 +3,13 @@
 kind=v0.30.0
 helm=v3.19.0
 
+# Tests that need the provider `bare`, each with the reason. They fail here, so `run` skips them.
+unsupported=(
+    "a_machine_joins_through_host_ports: it adds a machine to the network of the nodes"
+    "load_balancers_are_turned_on_and_off_without_losing_a_write: it adds a machine to the network of the nodes"
+    "coredns_with_the_documented_configuration_resolves_services: it runs CoreDNS on a node"
+)
+
 build_programs() {
     GOBIN=$bin go install "${go_flags[@]}" "sigs.k8s.io/kind@$kind"
     # Helm needs the Kubernetes version that it was built for.
@@ -74,6 +81,14 @@ disconnect() {
 run() {
     [[ -s $state/kubeconfig ]] || die "there is no cluster: create one with testbed up"
     export KUBECONFIG=$state/kubeconfig
+    local test
+    if [[ " $* " == *" --test kube "* ]]; then
+        [[ " $* " == *" -- "* ]] || set -- "$@" --
+        for test in "${unsupported[@]}"; do
+            echo "testbed: SKIPPED on kind, needs PROVIDER=bare: $test" >&2
+            set -- "$@" "--skip=${test%%:*}"
+        done
+    fi
     exec "$@"
 }
 
