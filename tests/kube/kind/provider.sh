@@ -28,6 +28,8 @@ up() {
         for ((node = 2; node <= nodes; node++)); do
             printf -- '- role: worker\n'
         done
+        # How soon a changed Secret reaches a running pod. The default is a minute, and some tests wait for several changes.
+        printf 'kubeadmConfigPatches:\n- |\n  kind: KubeletConfiguration\n  syncFrequency: 3s\n'
     } >"$state/kind.yaml"
     "$bin/kind" create cluster --name "$name" --config "$state/kind.yaml" --kubeconfig "$state/kubeconfig" --wait 5m \
         ${NODE_IMAGE:+--image "$NODE_IMAGE"} >&2
