@@ -111,6 +111,10 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         "exhausted_descriptors",
         process_faults::exhausted_descriptors,
     ),
+    (
+        "intact_server_returns_during_election",
+        swarm::intact_server_returns_during_election,
+    ),
     ("swarm", swarm::swarm),
 ];
 
@@ -237,10 +241,10 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         seeds: 123..124,
     },
     ExpectedFailure {
-        scenario: "swarm",
+        scenario: "intact_server_returns_during_election",
         bug: Some("frozen_leader"),
         message: "broken: false-ready",
-        seeds: 72..73,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "swarm",
