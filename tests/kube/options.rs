@@ -178,6 +178,7 @@ fn services_policies_and_sidecars_follow_the_spec() {
 
 /// Addresses of Services can only be reached from a node. With the provider `bare`, the tests run on one, and have CoreDNS.
 #[test]
+#[ignore = "make test-all"]
 fn coredns_with_the_documented_configuration_resolves_services() {
     crate::require_bare_provider();
     let env = TestEnv::new("coredns");
