@@ -6,10 +6,16 @@ use std::process::Command;
 
 use tests::{Agent, Cluster, Output, SERVERS, run};
 
-/// Copies a directory as people do.
+/// Copies a directory as people do: again, if a running agent has renamed a file meanwhile.
 pub(crate) fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-r").args([from, to]).status();
-    assert!(copied.expect("cp starts").success());
+    tests::eventually("the directory is copied", || {
+        let copied = Command::new("cp").arg("-r").args([from, to]).status();
+        if copied.expect("cp starts").success() {
+            return Ok(());
+        }
+        fs::remove_dir_all(to).expect("a partial copy");
+        Err("cp failed")
+    });
 }
 
 fn clone(cluster: &Cluster, names: &[&str]) -> Output {
