@@ -25,6 +25,7 @@ mod files;
 mod image_variables;
 mod lifecycle;
 mod owner;
+pub(crate) mod permission;
 mod reaper;
 mod reload;
 mod service_manager;

@@ -207,7 +207,13 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
 
 /// A startup error in Consul's format.
 pub(super) fn startup_failure(error: daemon::Error) -> Failure {
-    Failure::Message(format!("==> {error}"))
+    let (user, group) = (rustix::process::geteuid(), rustix::process::getegid());
+    Failure::Message(
+        match daemon::permission::remedy(&error, user.as_raw(), group.as_raw()) {
+            Some(remedy) => format!("==> {error}\n    {remedy}"),
+            None => format!("==> {error}"),
+        },
+    )
 }
 
 /// The kind of an agent's flag (without dashes), supported or not; `None` if there is no such flag.

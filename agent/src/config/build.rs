@@ -301,7 +301,9 @@ fn check_retry(layer: &Layer) -> Result<Duration, Error> {
 fn check_data_dir(layer: &Layer, dev: bool, machine: &Machine) -> Result<(PathBuf, bool), Error> {
     match layer.data_dir.as_deref().unwrap_or("") {
         "" if dev => Ok((machine.temporary_dir.clone(), true)),
-        "" => invalid("data_dir cannot be empty"),
+        "" => invalid(
+            "data_dir cannot be empty: set -data-dir, or pass a configuration that has it with -config-dir",
+        ),
         path => Ok((path.into(), false)),
     }
 }

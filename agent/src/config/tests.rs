@@ -421,7 +421,7 @@ fn invalid_settings_are_refused_with_consuls_texts() {
         let error = load_with(more).expect_err("should be refused");
         assert_eq!(error.message(), wanted, "{more}");
     }
-    assert_eq!(error(load_text("a.json", "")), "data_dir cannot be empty");
+    assert!(error(load_text("a.json", "")).starts_with("data_dir cannot be empty: set -data-dir"));
     let mut many = machine();
     many.private_ipv4.push("10.0.0.2".parse().expect("valid"));
     let files = [file("a.json", r#"{"data_dir": "/d"}"#)];

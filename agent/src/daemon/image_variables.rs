@@ -16,7 +16,7 @@ pub(super) fn warnings(variable: &dyn Fn(&str) -> Option<String>) -> Vec<String>
     let is_set = |name| variable(name).is_some_and(|value| !value.is_empty());
     let set = VARIABLES.iter().filter(|(name, _)| is_set(name));
     set.map(|(name, flag)| {
-        format!("{name} has no effect here: use {flag}, or the image ghcr.io/consulcluster/consul, which applies it")
+        format!("{name} has no effect here: use {flag}; only the image ghcr.io/consulcluster/consul applies it, to a command that starts with `agent`")
     })
     .collect()
 }

@@ -101,7 +101,8 @@ impl Driver {
         } else if failure.is_none() && !check.reported_by_other {
             tracing::warn!(
                 target: "serf",
-                "'{}' at {} responds over TCP but not over UDP: it is slow, or the network blocks UDP",
+                "'{}' at {} responds over TCP but not over UDP: it is slow, the network blocks UDP, or it cannot reach the \
+                 address that this agent advertises (behind NAT or Docker's bridge, set -advertise)",
                 check.who.name, check.who.addr,
             );
         }
