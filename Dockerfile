@@ -36,14 +36,18 @@ ENTRYPOINT ["/usr/bin/agent"]
 FROM ${AGENT_IMAGE} AS agent-files
 
 FROM ${CONSUL_BASE} AS consul
-# The IDs are those of Consul's image, so that mounted files keep their owner.
+# The IDs are those of Consul's image, so that mounted files keep their owner. BusyBox has the commands that health checks
+# expect of Alpine, such as nc.
 RUN apt-get update && \
-    apt-get install -y --no-install-recommends ca-certificates curl dumb-init iproute2 jq wget && \
+    apt-get install -y --no-install-recommends \
+        busybox ca-certificates curl dumb-init iproute2 iptables iputils-ping jq wget && \
     rm -rf /var/lib/apt/lists/* && \
     groupadd --non-unique --gid 1000 consul && \
     useradd --non-unique --system --uid 100 --gid consul --home-dir /consul consul && \
     install -d -o consul -g consul /consul /consul/data /consul/config && \
-    ln -s agent /usr/bin/consul
+    ln -s agent /usr/bin/consul && \
+    mkdir /opt/busybox && busybox --install -s /opt/busybox
+ENV PATH=$PATH:/opt/busybox
 COPY --from=agent-files /usr/bin/agent /usr/bin/agent
 COPY --from=agent-files /usr/share/doc/consulcluster /usr/share/doc/consulcluster
 COPY deploy/consul-entrypoint /usr/local/bin/docker-entrypoint.sh

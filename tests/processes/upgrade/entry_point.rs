@@ -17,7 +17,7 @@ const COMMANDS: [(&str, &str); 5] = [
     ("chown", r#"echo "chown $*""#),
     (
         "id",
-        r#"case $* in -u) echo "${CALLER:-100}" ;; "-u consul") echo 100 ;; *) echo 1000 ;; esac"#,
+        r#"case $* in -u) echo "${CALLER:-100}" ;; "-u consul") echo 100 ;; -G) echo 0 16 ;; *) echo 1000 ;; esac"#,
     ),
     (
         "ip",
@@ -37,7 +37,6 @@ impl Container {
             fs::write(&file, format!("#!/bin/sh\n{script}\n")).expect("a new file");
             fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).expect("our own file");
         }
-        fs::create_dir(directory.path().join("config")).expect("a new directory");
         Self { directory }
     }
 
@@ -72,12 +71,23 @@ fn only_the_command_agent_gets_default_flags() {
         ),
         ("agent -dev", "consul agent -config-dir=config -dev"),
         ("consul agent -server", "consul agent -server"),
+        ("-dev", "consul agent -config-dir=config -dev"),
         ("kv get key", "consul kv get key"),
         ("-version", "consul -version"),
         ("echo another program", "another program"),
     ] {
         assert_eq!(container.commands(&[], arguments), expected);
     }
+}
+
+#[test]
+fn consul_agent_is_told_that_it_gets_no_default_flags() {
+    let output = Container::new().run(&[], "consul agent -dev");
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        message.contains("start the command with 'agent'"),
+        "{output:?}"
+    );
 }
 
 #[test]
@@ -114,7 +124,8 @@ fn root_hands_the_directories_over_and_drops_its_privileges() {
     let root = [("CALLER", "0"), ("CONSUL_UID", "54321")];
     assert_eq!(
         container.commands(&root, "members"),
-        "chown 54321:1000 config\nsetpriv --reuid=54321 --regid=1000 --clear-groups consul members"
+        "chown 54321:1000 data\nchown 54321:1000 config\n\
+         setpriv --reuid=54321 --regid=1000 --groups=1000,16 consul members"
     );
     let unmanaged = [("CALLER", "0"), ("CONSUL_DISABLE_PERM_MGMT", "")];
     assert_eq!(container.commands(&unmanaged, "members"), "consul members");
