@@ -6,6 +6,7 @@ use crate::requests::Recorder;
 use crate::{assert_ok, cluster, compatibility, run, source};
 
 #[test]
+#[ignore = "make test-all"]
 fn prometheus_discovers_services_that_appear_change_and_disappear() {
     let cluster = cluster();
     let program = cluster.path("discovery");

@@ -110,6 +110,7 @@ fault_tests! {
     bootstrap_survives_deleting_pod_0_while_others_join: "pod", "Joining", Fault::Pod;
     #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_replication_is_verified: "pod", "Verifying", Fault::Pod;
+    #[ignore = "make test-all"]
     bootstrap_survives_deleting_pod_0_while_it_is_replaced: "pod", "Rotating", Fault::Pod;
     #[ignore = "make test-all"]
     bootstrap_survives_killing_container_0_while_it_forms_the_cluster: "container", "Bootstrapping", Fault::Container;
