@@ -37,10 +37,10 @@ FROM ${AGENT_IMAGE} AS agent-files
 
 FROM ${CONSUL_BASE} AS consul
 # The IDs are those of Consul's image, so that mounted files keep their owner. BusyBox has the commands that health checks
-# expect of Alpine, such as nc.
+# expect of Alpine: GNU's `wget --spider` would send HEAD, which the API refuses. Its `nc` lacks -z on Debian.
 RUN apt-get update && \
     apt-get install -y --no-install-recommends \
-        busybox ca-certificates curl dumb-init iproute2 iptables iputils-ping jq wget && \
+        busybox ca-certificates curl dumb-init iproute2 iptables iputils-ping jq netcat-openbsd && \
     rm -rf /var/lib/apt/lists/* && \
     groupadd --non-unique --gid 1000 consul && \
     useradd --non-unique --system --uid 100 --gid consul --home-dir /consul consul && \

@@ -17,7 +17,7 @@ const COMMANDS: [(&str, &str); 5] = [
     ("chown", r#"echo "chown $*""#),
     (
         "id",
-        r#"case $* in -u) echo "${CALLER:-100}" ;; "-u consul") echo 100 ;; -G) echo 0 16 ;; *) echo 1000 ;; esac"#,
+        r#"case $* in -u) echo "${CALLER:-100}" ;; "-u consul") echo 100 ;; -G) echo 0 16 ;; "-G consul") echo 1000 17 ;; *) echo 1000 ;; esac"#,
     ),
     (
         "ip",
@@ -125,7 +125,7 @@ fn root_hands_the_directories_over_and_drops_its_privileges() {
     assert_eq!(
         container.commands(&root, "members"),
         "chown 54321:1000 data\nchown 54321:1000 config\n\
-         setpriv --reuid=54321 --regid=1000 --groups=1000,16 consul members"
+         setpriv --reuid=54321 --regid=1000 --groups=1000,16,17 consul members"
     );
     let unmanaged = [("CALLER", "0"), ("CONSUL_DISABLE_PERM_MGMT", "")];
     assert_eq!(container.commands(&unmanaged, "members"), "consul members");
