@@ -57,16 +57,16 @@ pub trait Net: Send + Sync {
 /// Connects to the first address of a host that accepts. Has no timeout; callers must set one.
 ///
 /// # Errors
-/// That of the last address, or that the name cannot be resolved.
+/// That of the first address, because a resolver lists unusable ones last; or that the name cannot be resolved.
 pub async fn connect_to_host(net: &dyn Net, host: &str, port: u16) -> io::Result<BoxStream> {
-    let mut last = io::Error::other("the name has no address");
+    let mut first = None;
     for address in net.resolve(host, port).await? {
         match net.connect(address).await {
             Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
+            Err(error) => first = first.or(Some(error)),
         }
     }
-    Err(last)
+    Err(first.unwrap_or_else(|| io::Error::other("the name has no address")))
 }
 
 /// A listening TCP socket.
@@ -196,6 +196,38 @@ impl Listener for TcpListener {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A container with `::1 localhost` in its hosts file, and no IPv6.
+    struct WithoutIpv6;
+
+    impl Net for WithoutIpv6 {
+        fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+            RealNet.listen(addr)
+        }
+
+        fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
+            let kind = match addr {
+                SocketAddr::V4(_) => io::ErrorKind::ConnectionRefused,
+                SocketAddr::V6(_) => io::ErrorKind::AddrNotAvailable,
+            };
+            async move { Err(kind.into()) }.boxed()
+        }
+
+        fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Arc<dyn Datagrams>>> {
+            RealNet.bind_udp(addr)
+        }
+
+        fn resolve<'a>(&'a self, _: &'a str, _: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+            let addresses = ["127.0.0.1:1", "[::1]:1"].map(|text| text.parse().unwrap());
+            async move { Ok(addresses.to_vec()) }.boxed()
+        }
+    }
+
+    #[tokio::test]
+    async fn an_unusable_second_address_does_not_hide_the_error_of_the_first() {
+        let error = connect_to_host(&WithoutIpv6, "localhost", 1).await.err();
+        assert_eq!(error.unwrap().kind(), io::ErrorKind::ConnectionRefused);
+    }
 
     #[tokio::test]
     async fn idle_connections_are_probed() {
