@@ -46,7 +46,7 @@ RUN apt-get update && \
     useradd --non-unique --system --uid 100 --gid consul --home-dir /consul consul && \
     install -d -o consul -g consul /consul /consul/data /consul/config && \
     ln -s agent /usr/bin/consul && \
-    mkdir /opt/busybox && busybox --install -s /opt/busybox
+    mkdir /opt/busybox && busybox --install -s /opt/busybox && ln -s /opt/busybox/wget /usr/local/bin/
 ENV PATH=$PATH:/opt/busybox
 COPY --from=agent-files /usr/bin/agent /usr/bin/agent
 COPY --from=agent-files /usr/share/doc/consulcluster /usr/share/doc/consulcluster
