@@ -58,8 +58,21 @@ impl SmallDisk {
     /// # Panics
     /// If it cannot be remounted.
     pub fn resize(&self, mebibytes: u32) {
-        let options = format!("remount,{}", size(mebibytes));
-        mount(&["-o", &options], &self.folder);
+        self.remount(&size(mebibytes));
+    }
+
+    /// Changes the number of files that it can have.
+    ///
+    /// # Panics
+    /// If it cannot be remounted.
+    pub fn set_inodes(&self, count: u32) {
+        self.remount(&format!("nr_inodes={count}"));
+    }
+
+    fn remount(&self, option: &str) {
+        let options = format!("remount,{option}");
+        // In a user namespace, the current options name an owner that cannot be passed again.
+        mount(&["--options-mode=ignore", "-o", &options], &self.folder);
     }
 }
 

@@ -4,7 +4,6 @@
 use std::fs;
 use std::io::Write as _;
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
@@ -149,16 +148,8 @@ fn a_server_without_inodes_says_so_and_recovers() {
     }
     let mut cluster = Cluster::new();
     let data = cluster["A"].data.clone();
-    let _disk = SmallDisk::mount(&data, 64);
-    let set_inodes = |count: u32| {
-        let options = format!("remount,nr_inodes={count}");
-        let status = Command::new("mount")
-            .args(["-o", &options])
-            .arg(&data)
-            .status();
-        assert!(status.expect("mount runs").success());
-    };
-    set_inodes(64);
+    let disk = SmallDisk::mount(&data, 64);
+    disk.set_inodes(64);
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_line(LEADS);
     let mut own = connect(&cluster["A"]);
@@ -168,7 +159,7 @@ fn a_server_without_inodes_says_so_and_recovers() {
     assert!(filled.is_some());
     write_until_not_ready(&mut own, "no room on the disk");
 
-    set_inodes(128);
+    disk.set_inodes(128);
     cluster["A"].wait_for_line("disk space is available again");
     write_eventually(&cluster["A"], &"y".repeat(500_000));
     cluster["A"].kill();
