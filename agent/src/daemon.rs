@@ -215,7 +215,7 @@ async fn serve(
     log: Log,
 ) -> Result<u8, Error> {
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
-    let mut signals = signals::listen()?;
+    let mut signals = signals::listen(signals::shutdown_delay()?)?;
     // Before the node reads its certificates, so that no change is missed.
     let is_automatic = reloader.current().auto_reload_config;
     let auto_reload = is_automatic.then(|| auto_reload::prepare(reloader.clone()));
@@ -289,8 +289,12 @@ impl Running for Node {
     async fn ended(&self) -> Ended {
         let mut phase = self.phase();
         loop {
-            match &*phase.borrow_and_update() {
-                Phase::Left => return Ended::Left,
+            let current = phase.borrow_and_update().clone();
+            match current {
+                Phase::Left => {
+                    tokio::time::sleep(self.linger_time()).await;
+                    return Ended::Left;
+                }
                 Phase::Failed(_) => return Ended::Failed,
                 Phase::Running | Phase::Leaving => {}
             }

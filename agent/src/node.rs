@@ -113,6 +113,8 @@ struct Inner {
     /// Address at which a client last reached the leader.
     leader_hint: std::sync::Mutex<Option<SocketAddr>>,
     phase: watch::Sender<Phase>,
+    /// Whether the process stays after its leave.
+    lingers: std::sync::atomic::AtomicBool,
     dropped: Arc<route::listen::DroppedConnections>,
     /// Runtime of Raft and of the server port.
     raft_runtime: tokio::runtime::Handle,

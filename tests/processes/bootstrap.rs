@@ -11,5 +11,6 @@ mod node_replacement;
 mod operator_local;
 mod second_bootstrap;
 mod split_brain;
+mod stop;
 mod transfer;
 mod without_data;

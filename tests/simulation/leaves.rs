@@ -1,5 +1,7 @@
-//! Graceful leaves that overlap with each other, or with a failure.
+//! Graceful leaves that overlap with each other or with a failure, and the stop of a leader.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use agent_env::Keep;
@@ -44,6 +46,32 @@ pub(crate) fn leave_after_crash(seed: u64) -> u64 {
     cluster.wait_for_writes(leaving);
     cluster.restart(crashed);
     cluster.wait_for_voters(&SERVERS);
+    cluster.finish(&SERVERS)
+}
+
+/// The leader stops for a restart. The writes that others have forwarded to it get their results.
+pub(crate) fn leader_stops(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    cluster.wait_for_writes(4);
+    let leader = cluster.leader().expect("writes need a leader");
+    let failures = Rc::new(RefCell::new(Vec::new()));
+    for host in SERVERS.repeat(4).into_iter().filter(|host| *host != leader) {
+        let (api, failures) = (cluster.client(host), Rc::clone(&failures));
+        cluster.spawn(host, async move {
+            for _ in 0..30 {
+                let failure = api.put("/v1/kv/forwarded", "").await.err();
+                failures
+                    .borrow_mut()
+                    .extend(failure.map(|error| error.to_string()));
+            }
+        });
+    }
+    cluster.run(Duration::from_millis(100));
+    cluster.terminate(leader);
+    wait_for_exit(&mut cluster, &[leader]);
+    cluster.run(seconds(3));
+    assert_eq!(*failures.borrow(), [""; 0]);
+    cluster.restart(leader);
     cluster.finish(&SERVERS)
 }
 

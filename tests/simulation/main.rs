@@ -80,6 +80,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("lost_log", scenarios::lost_log),
     ("all_servers_leave", leaves::all_servers_leave),
     ("leave_after_crash", leaves::leave_after_crash),
+    ("leader_stops", leaves::leader_stops),
     (
         "second_bootstrap_server",
         scenarios::second_bootstrap_server,

@@ -37,7 +37,9 @@ pub(super) fn run() -> io::Result<u8> {
 }
 
 async fn supervise() -> io::Result<u8> {
-    let (mut signals, mut ended) = (signals::listen()?, signal(SignalKind::child())?);
+    // The child delays its shutdown itself.
+    let mut signals = signals::listen(std::time::Duration::ZERO)?;
+    let mut ended = signal(SignalKind::child())?;
     let mut args = std::env::args_os();
     let name = args.next().unwrap_or_default();
     let program = std::env::current_exe().unwrap_or_else(|_| name.into());

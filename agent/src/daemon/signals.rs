@@ -1,9 +1,15 @@
 //! Signals and what they do to a running agent.
 
+use std::time::Duration;
+
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::config::Config;
+
+/// Environment variable with the time for which the agent keeps serving after SIGTERM. Not a configuration key, which
+/// older agents would refuse.
+const SHUTDOWN_DELAY: &str = "AGENT_SHUTDOWN_DELAY";
 
 /// The handled signals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,8 +60,21 @@ pub(super) fn decide(signal: Signal, leaving: bool, config: &Config) -> Action {
     }
 }
 
-/// Starts to listen for signals, and returns them in order.
-pub(super) fn listen() -> std::io::Result<mpsc::Receiver<Signal>> {
+/// The value of [`SHUTDOWN_DELAY`]: the time that load balancers need to stop sending new connections.
+pub(super) fn shutdown_delay() -> std::io::Result<Duration> {
+    let text = std::env::var(SHUTDOWN_DELAY).unwrap_or_default();
+    if text.is_empty() {
+        return Ok(Duration::ZERO);
+    }
+    agent_types::duration::parse(&text).map_err(|_| {
+        let why = format!("{SHUTDOWN_DELAY} is {text:?}: set it to a duration, such as 5s");
+        std::io::Error::new(std::io::ErrorKind::InvalidInput, why)
+    })
+}
+
+/// Starts to listen for signals, and returns them in order. SIGTERM is returned after `shutdown_delay`, or as soon as
+/// another one follows.
+pub(super) fn listen(shutdown_delay: Duration) -> std::io::Result<mpsc::Receiver<Signal>> {
     // A small buffer is enough: repeated signals have no further effect.
     let (sender, signals) = mpsc::channel(8);
     for (kind, meaning) in [
@@ -66,7 +85,12 @@ pub(super) fn listen() -> std::io::Result<mpsc::Receiver<Signal>> {
         let mut stream = signal(kind)?;
         let sender = sender.clone();
         tokio::spawn(async move {
+            let is_delayed = meaning == Signal::Terminate && !shutdown_delay.is_zero();
+            let mut delay = is_delayed.then_some(shutdown_delay);
             while stream.recv().await.is_some() {
+                if let Some(delay) = delay.take() {
+                    let _ = tokio::time::timeout(delay, stream.recv()).await;
+                }
                 if sender.send(meaning).await.is_err() {
                     return;
                 }

@@ -99,7 +99,7 @@ impl Shared {
     fn run(&self, started: impl FnOnce()) -> io::Result<()> {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build()?.block_on(async {
-            let signals = signals::listen()?;
+            let signals = signals::listen(signals::shutdown_delay()?)?;
             started();
             let others = async {
                 tokio::join!(self.observe(), self.keep_alive(), self.limit_stops(signals));
@@ -202,7 +202,8 @@ impl Shared {
             Phase::Leaving => Action::GracefulLeave,
             Phase::Left | Phase::Failed(_) => Action::Stop,
         };
-        self.limit_to(time_limit(action, &agent.reloader.current()));
+        let limit = time_limit(action, &agent.reloader.current());
+        self.limit_to(limit.map(|limit| limit + agent.node.linger_time()));
     }
 
     fn limit_to(&self, limit: Option<Duration>) {

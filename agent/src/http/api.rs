@@ -119,6 +119,7 @@ api_of_node! {
     fn initial_token(&self) -> Option<AclToken>;
     fn wan_members(&self) -> Vec<Arc<Member>>;
     fn members(&self) -> Vec<Arc<Member>>;
+    fn linger_after_leave(&self) -> ();
     fn local_member(&self) -> Arc<Member>;
     fn local(&self) -> &Local;
     fn events(&self) -> &Events;

@@ -193,6 +193,7 @@ pub(super) async fn start_speaking(
             stuck: arc_swap::ArcSwapOption::default(),
             server,
             leader_hint: std::sync::Mutex::default(),
+            lingers: false.into(),
             phase,
             dropped: Arc::default(),
             raft_runtime,

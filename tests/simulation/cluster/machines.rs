@@ -80,6 +80,15 @@ impl Cluster {
         self.hosts[&number].client().0
     }
 
+    /// Runs a task in the process of a host.
+    pub(crate) fn spawn(&self, number: u8, task: impl Future<Output = ()> + 'static) {
+        let runtime = self.hosts[&number].runtime.borrow();
+        runtime
+            .as_ref()
+            .expect("the host has a process")
+            .spawn(task);
+    }
+
     /// Reads something from the agent of a host, with the clock of that host. `None` if it is not up.
     pub(crate) fn ask<T>(&self, number: u8, read: impl FnOnce(&Node) -> T) -> Option<T> {
         let host = &self.hosts[&number];

@@ -166,8 +166,14 @@ pub(crate) async fn join<A: Api>(
     Ok(empty(StatusCode::OK))
 }
 
-/// `PUT /v1/agent/leave`. Responds when the agent has left.
-pub(crate) async fn leave<A: Api>(server: &Server<A>) -> Result<Response, Error> {
+/// `PUT /v1/agent/leave`. Responds when the agent has left. With `linger`, it then waits for a signal before it exits.
+pub(crate) async fn leave<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    if request.params.has("linger") {
+        server.api().linger_after_leave();
+    }
     server.api().leave().await?;
     Ok(empty(StatusCode::OK))
 }

@@ -70,7 +70,7 @@ impl<A: Api> Server<A> {
             Agent::SelfInfo => boxed!(Ok(agent::self_(self, &request))),
             Agent::Members => boxed!(agent::members(self, &request)),
             Agent::Join => boxed!(agent::join(self, &request, rest).await),
-            Agent::Leave => boxed!(agent::leave(self).await),
+            Agent::Leave => boxed!(agent::leave(self, &request).await),
             Agent::ForceLeave => boxed!(agent::force_leave(self, &request, rest).await),
             Agent::Reload => boxed!(agent::reload(self).await),
             Agent::Metrics => boxed!(Ok(agent::metrics(self, &request))),

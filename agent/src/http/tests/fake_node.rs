@@ -136,6 +136,8 @@ impl Api for Arc<FakeNode> {
         Ok(1)
     }
 
+    fn linger_after_leave(&self) {}
+
     async fn leave(&self) -> Result<(), NodeError> {
         self.call("leave".into())
     }

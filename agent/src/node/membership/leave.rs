@@ -22,7 +22,25 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout of one such check.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long the process stays after a leave with [`Node::linger_after_leave`]. Enough for a slow kubelet to stop it.
+const LINGER_TIME: Duration = Duration::from_secs(30);
+
 impl Node {
+    /// Keeps the process for a while after its leave. A supervisor would start one that exits again, and it would rejoin
+    /// before the supervisor is told to remove it.
+    pub fn linger_after_leave(&self) {
+        self.inner.lingers.store(true, Ordering::Relaxed);
+    }
+
+    /// How long the process stays after its leave, unless a signal ends it.
+    pub fn linger_time(&self) -> Duration {
+        if self.inner.lingers.load(Ordering::Relaxed) {
+            LINGER_TIME
+        } else {
+            Duration::ZERO
+        }
+    }
+
     /// Leaves gracefully, and returns when the leave is complete. The process then exits with code 0.
     pub async fn leave(&self) -> Result<(), Error> {
         let is_first = self.inner.phase.send_if_modified(|phase| {
@@ -68,9 +86,12 @@ impl Node {
     /// during a restart.
     pub async fn stop(&self) {
         if let Some(server) = &self.inner.server {
+            let has_led = server.consensus.status().is_leader();
             let transferred = timeout(TRANSFER_TIMEOUT, self.transfer_leadership(server)).await;
             if transferred.is_err() {
                 tracing::warn!(target: "consul", "stopping while still the leader: no server took over in time");
+            } else if has_led && !server.consensus.status().is_leader() {
+                server.finish_writes().await;
             }
         }
         self.shutdown().await;
@@ -140,5 +161,23 @@ impl Node {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+}
+
+impl Server {
+    /// Waits until the writes that this server accepted as the leader have their results. That is so when it has applied
+    /// an entry of the next leader, which the other servers then know, too.
+    async fn finish_writes(&self) {
+        let mut awaited = None;
+        let is_applied = |status: &agent_raft::Status| {
+            if status.log_term == status.term {
+                awaited.get_or_insert(status.last_index);
+            }
+            awaited.filter(|index| status.applied_index >= *index)
+        };
+        // Without a next leader in time, their outcome stays unknown.
+        let _ = timeout(TRANSFER_TIMEOUT, self.consensus.wait_until(is_applied)).await;
+        // The responses are written by other tasks.
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
