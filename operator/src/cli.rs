@@ -30,7 +30,8 @@ impl Cli {
     pub fn log_filter(&self) -> &'static str {
         match self.command {
             Command::Run(_) => "info,kube_client::client::builder=off",
-            _ => "warn",
+            // The client library logs the errors that it also returns.
+            _ => "warn,kube_client=off",
         }
     }
 }

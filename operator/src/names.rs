@@ -41,6 +41,14 @@ pub(crate) const HIBERNATED: &str = "consulcluster.dev/hibernated-servers";
 /// Annotation beside [`HIBERNATED`]: configuration hash of the spec when the servers were started
 /// again.
 pub(crate) const WOKEN: &str = "consulcluster.dev/woken-revision";
+/// Annotation of a ConsulCluster and of its server pods: they have the defaults of release 0.4.0.
+pub(crate) const DEFAULTS: &str = "consulcluster.dev/defaults";
+/// Annotation of the servers' StatefulSet: where `spec.extraArgs` is among the agent's arguments, as `START..END`.
+pub(crate) const EXTRA_ARGS: &str = "consulcluster.dev/extra-args";
+/// Annotation of an operator's Lease: the namespace that it watches. Empty for all.
+pub(crate) const WATCHED_NAMESPACE: &str = "consulcluster.dev/watched-namespace";
+/// Label of an operator's Lease.
+pub(crate) const OPERATOR_LEASE: &str = "consulcluster.dev/operator-lease";
 /// Label that marks the objects of the operator.
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
@@ -51,6 +59,11 @@ pub(crate) const PERMIT: &str = "AGENT_BOOTSTRAP_PERMIT";
 /// Environment variable with the ID of a cluster whose data is moved aside, and its key in the
 /// ConfigMap.
 pub(crate) const SET_ASIDE: &str = "AGENT_SET_ASIDE_CLUSTER";
+/// Environment variable with the time for which an agent serves after SIGTERM.
+pub(crate) const SHUTDOWN_DELAY: &str = "AGENT_SHUTDOWN_DELAY";
+/// Start of the key in the agents' ConfigMap with a configuration that has not passed its check. The key has no
+/// extension, so agents ignore the file.
+pub(crate) const UNCHECKED: &str = "unchecked-";
 /// Key in the agents' ConfigMap with a recovery order. The key is also the name of a configuration
 /// file that the agents read.
 pub(crate) const RECOVERY: &str = "recovery.json";

@@ -8,8 +8,11 @@ mod dns;
 mod edit;
 mod federation_secret;
 mod join_config;
+mod operator_lease;
 mod read;
+mod remove_datacenter;
 mod report;
+mod servers;
 mod status_text;
 mod ui;
 
@@ -82,6 +85,8 @@ enum Command {
     JoinConfig(join_config::JoinArgs),
     /// Print the Secret with which a secondary datacenter joins this primary one
     FederationSecret(federation_secret::ExportArgs),
+    /// Remove a deleted secondary datacenter from this primary one: its servers, tokens and CA
+    RemoveDatacenter(remove_datacenter::RemoveArgs),
     /// Collect objects, logs and API responses of the servers into a support bundle, without
     /// secrets
     Report(report::ReportArgs),
@@ -92,6 +97,10 @@ enum Command {
         /// Name of the ConsulCluster; optional if the namespace has only one
         cluster: Option<String>,
     },
+    /// Transfer the leadership to another server
+    TransferLeader(servers::TransferArgs),
+    /// Restart one server, optionally with an empty volume, if the others keep a quorum
+    Replace(servers::ReplaceArgs),
     /// Pause the operator for a cluster: it observes and changes nothing
     Pause {
         /// Name of the ConsulCluster; optional if the namespace has only one
@@ -176,6 +185,9 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
         Command::Dns { cluster } => dns::run(&context, cluster.as_deref()).await,
         Command::JoinConfig(args) => join_config::run(&context, &args).await,
         Command::FederationSecret(args) => federation_secret::run(&context, &args).await,
+        Command::RemoveDatacenter(args) => remove_datacenter::run(&context, &args).await,
+        Command::TransferLeader(args) => servers::transfer_leader(&context, &args).await,
+        Command::Replace(args) => servers::replace(&context, &args).await,
         Command::Report(args) => report::run(&context, &args).await,
         Command::Snapshot(args) => edit::snapshot(&context, &args).await,
         Command::Restart { cluster } => edit::restart(&context, cluster.as_deref()).await,

@@ -92,7 +92,7 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
 
     let elector = args.leader_elect.then(|| {
         let (namespace, name) = (&args.lease_namespace, &args.lease_name);
-        Elector::new(client.clone(), namespace, name, &identity)
+        Elector::new(client.clone(), namespace, name, &identity).watching(args.namespace.as_deref())
     });
     let held = elector.as_ref().map(Elector::held);
     let options = Options {

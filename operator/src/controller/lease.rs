@@ -15,8 +15,10 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use tokio::time::Instant;
 
+use crate::names;
+
 /// Duration of a Lease without renewal.
-const DURATION: Duration = Duration::from_secs(15);
+pub(crate) const DURATION: Duration = Duration::from_secs(15);
 /// Time after the last renewal at which the leader stops writing.
 const WRITE_TIME: Duration = Duration::from_secs(10);
 /// Interval for renewing a Lease and for checking that of another replica.
@@ -82,6 +84,8 @@ pub(crate) struct Elector {
     api: Api<Lease>,
     name: String,
     identity: String,
+    /// The namespace that this operator watches. Empty for all.
+    watched: String,
     held: Held,
     /// Resource version of the Lease, and since when it is unchanged.
     seen: Option<(String, Instant)>,
@@ -94,9 +98,16 @@ impl Elector {
             api: Api::namespaced(client, namespace),
             name: name.to_owned(),
             identity: identity.to_owned(),
+            watched: String::new(),
             held: Held::default(),
             seen: None,
         }
+    }
+
+    /// Notes in the Lease that the operator watches only this namespace, so that the kubectl plugin finds the right one.
+    pub(crate) fn watching(self, namespace: Option<&str>) -> Self {
+        let watched = namespace.unwrap_or_default().to_owned();
+        Elector { watched, ..self }
     }
 
     /// A handle that always shows the current state.
@@ -221,6 +232,10 @@ impl Elector {
             },
             spec: None,
         });
+        let labels = lease.metadata.labels.get_or_insert_default();
+        labels.insert(names::OPERATOR_LEASE.to_owned(), "true".to_owned());
+        let annotations = lease.metadata.annotations.get_or_insert_default();
+        annotations.insert(names::WATCHED_NAMESPACE.to_owned(), self.watched.clone());
         self.fill(lease.spec.get_or_insert_default(), action);
         // The update contains the resource version, so only one of two replicas can succeed.
         let written = match action {

@@ -113,6 +113,15 @@ impl AclApi {
         serde_json::from_str(&answer).map_err(|_| anyhow!("the answer to {path} is not JSON"))
     }
 
+    /// Sends a request to `/v1/agent/PATH`.
+    pub(super) async fn call_agent(&self, method: Method, path: &str) -> anyhow::Result<String> {
+        let path = format!("/v1/agent/{path}");
+        let answer = self
+            .agents
+            .call(&self.server, method, &path, String::new(), None);
+        answer.await.with_context(|| format!("{path} failed"))
+    }
+
     /// Creates a token, or updates the one with the same description, and returns its secret ID.
     pub(super) async fn put_token(&self, token: &Value) -> anyhow::Result<String> {
         let tokens = self.call(Method::GET, "tokens", None).await?;

@@ -95,7 +95,7 @@ fn manifest(export: &Export) -> anyhow::Result<String> {
     Ok(serde_yaml::to_string(&secret)?)
 }
 
-fn datacenter_name(text: &str) -> Result<String, String> {
+pub(super) fn datacenter_name(text: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     let is_valid = (1..=63).contains(&text.len()) && text.bytes().all(is_plain);
     let name = is_valid.then(|| text.to_ascii_lowercase());

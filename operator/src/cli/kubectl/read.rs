@@ -128,6 +128,7 @@ pub(super) async fn status_text_of(
 ) -> anyhow::Result<String> {
     let cluster = context.cluster(name).await?;
     let own = cluster.name_any();
+    let leases = super::operator_lease::list(context).await;
     let pods = context.servers(&own).await?;
     let targets = targets(context, &cluster, &pods).await;
     let leader = cluster.status.as_ref().and_then(|s| s.leader.as_deref());
@@ -154,6 +155,7 @@ pub(super) async fn status_text_of(
         pods: &pods,
         answers: &answers,
         schedules: &schedules,
+        leases: &leases,
         now: Timestamp::now(),
     });
     let status = cluster.status.clone().unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -23,6 +24,8 @@ pub(super) struct StatusInput<'a> {
     /// has no access.
     pub(super) answers: &'a BTreeMap<String, Answers>,
     pub(super) schedules: &'a [ConsulSnapshotSchedule],
+    /// The Leases of operators.
+    pub(super) leases: &'a [Lease],
     pub(super) now: Timestamp,
 }
 
@@ -70,7 +73,21 @@ fn head(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
         }
         None => "not reconciled yet".to_owned(),
     };
-    let mut text = format!("{name} in {namespace}: {phase}\n");
+    let mut text = match super::operator_lease::expired(input.leases, namespace, input.now) {
+        None => format!("{name} in {namespace}: {phase}\n"),
+        Some((lease, renewed)) => format!(
+            "{name} in {namespace}: unknown, last seen {phase}\n\
+             operator     not running since {renewed:.0}, so nothing is repaired and this status may be outdated; see: kubectl get pods --namespace {}\n\
+             now          {} of {} server pods are ready\n",
+            lease.metadata.namespace.as_deref().unwrap_or_default(),
+            input
+                .pods
+                .iter()
+                .filter(|pod| crate::driver::kube::is_ready(pod))
+                .count(),
+            input.cluster.spec.servers
+        ),
+    };
     let id = status
         .cluster_id
         .as_deref()
@@ -140,7 +157,7 @@ fn servers(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
     let most = status.members.iter().filter_map(index).max();
     let mut rows = vec![
         [
-            "", "SERVER", "ROLE", "INDEX", "BEHIND", "POD", "ADDRESS", "NOTE",
+            "", "SERVER", "ROLE", "INDEX", "BEHIND", "POD", "ADDRESS", "NODE", "QOS", "NOTE",
         ]
         .map(str::to_owned)
         .to_vec(),
@@ -162,6 +179,11 @@ fn servers(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
             Some(MemberRole::Leader) => "*",
             _ => "",
         };
+        let of_pod = |field: fn(&Pod) -> Option<String>| {
+            find(input, member)
+                .and_then(field)
+                .unwrap_or_else(|| "-".to_owned())
+        };
         rows.push(vec![
             mark.to_owned(),
             member.name.clone(),
@@ -170,6 +192,8 @@ fn servers(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
             number(behind),
             pod(input, member),
             member.address.clone().unwrap_or_default(),
+            of_pod(|pod| pod.spec.as_ref()?.node_name.clone()),
+            of_pod(|pod| pod.status.as_ref()?.qos_class.clone()),
             note(input, member),
         ]);
     }
@@ -225,7 +249,21 @@ fn note(input: &StatusInput<'_>, member: &MemberStatus) -> String {
             sidecar => format!("{sidecar}: "),
         };
         if container.restart_count > 0 {
-            notes.push(format!("{of}{} restarts", container.restart_count));
+            let last = container
+                .last_state
+                .as_ref()
+                .and_then(|s| s.terminated.as_ref());
+            let why = last.map(|last| match last.reason.as_deref() {
+                None | Some("Error" | "Completed") => {
+                    format!(" (last: exit code {})", last.exit_code)
+                }
+                Some(reason) => format!(" (last: {reason})"),
+            });
+            notes.push(format!(
+                "{of}{} restarts{}",
+                container.restart_count,
+                why.unwrap_or_default()
+            ));
         }
         let waiting = container.state.as_ref().and_then(|s| s.waiting.as_ref());
         if let Some(reason) = waiting.and_then(|waiting| waiting.reason.as_ref()) {
@@ -239,11 +277,15 @@ fn state(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
     let mut text = String::new();
     let said = |name: &str| status.conditions.iter().find(|c| c.type_ == name);
     let message = status.message.as_deref().unwrap_or("no status yet");
-    let activity = match said(condition::RECONCILING) {
-        Some(c) if c.status == "True" && c.reason == "Waiting" => "waiting for",
-        _ => "step",
+    // A stall or a step is also the message of `Ready` and of other conditions, and is printed once.
+    let reconciling = said(condition::RECONCILING);
+    let (activity, message) = match reconciling {
+        Some(c) if c.status == "True" && c.reason == "Waiting" => ("waiting", c.message.as_str()),
+        Some(c) if c.reason == "Stalled" => ("act now", c.message.as_str()),
+        _ => ("step", message),
     };
     text.push_str(&format!("{activity:<12} {message}\n"));
+    let mut printed = vec![message];
     for name in [
         condition::READY,
         condition::BOOTSTRAPPED,
@@ -267,10 +309,16 @@ fn state(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
             continue;
         }
         let since = age(found.last_transition_time.0, input.now);
-        // One problem on each line, below each other.
-        let message = found.message.replace('\n', &format!("\n{:13}", ""));
+        let is_step = name == condition::READY && found.reason == "Progressing";
+        let message = if is_step || printed.iter().any(|text| text.starts_with(&found.message)) {
+            String::new()
+        } else {
+            // One problem on each line, below each other.
+            format!(": {}", found.message.replace('\n', &format!("\n{:13}", "")))
+        };
+        printed.push(&found.message);
         text.push_str(&format!(
-            "{:<12} {} for {since}: {message} ({})\n",
+            "{:<12} {} for {since}{message} ({})\n",
             label(name),
             found.status.to_lowercase(),
             found.reason
@@ -412,6 +460,7 @@ mod tests {
             pods: &[running(0), running(1), running(2)],
             answers: &answers,
             schedules: &[serde_json::from_value(schedule).unwrap()],
+            leases: &[],
             now: now(),
         });
         golden("steady", &text);
@@ -437,6 +486,7 @@ mod tests {
             pods: &[running(0), running(1), pod(2, waiting)],
             answers: &BTreeMap::new(),
             schedules: &[],
+            leases: &[],
             now: now(),
         });
         golden("bootstrap", &text);
@@ -451,6 +501,7 @@ mod tests {
             pods: &[],
             answers: &BTreeMap::new(),
             schedules: &[],
+            leases: &[],
             now: now(),
         });
         golden("new", &text);
@@ -475,6 +526,7 @@ mod tests {
             pods: &[running(0)],
             answers: &BTreeMap::new(),
             schedules: &[],
+            leases: &[],
             now: now(),
         });
         golden("stalled", &text);
@@ -490,6 +542,7 @@ mod tests {
                 pods: &[],
                 answers: &BTreeMap::new(),
                 schedules: &[],
+                leases: &[],
                 now: now(),
             })
         };
@@ -512,6 +565,7 @@ mod tests {
             pods: &[],
             answers: &BTreeMap::new(),
             schedules: &[],
+            leases: &[],
             now: now(),
         });
         golden("hibernated", &text);
@@ -534,6 +588,7 @@ mod tests {
             pods: &[running(0)],
             answers: &BTreeMap::new(),
             schedules: &[],
+            leases: &[],
             now: now(),
         });
         golden("impossible", &text);

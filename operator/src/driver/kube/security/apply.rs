@@ -162,6 +162,11 @@ impl Kube {
         let path = "/v1/acl/token/self";
         let own = self.ask_leader(observed, Method::GET, path, String::new(), Some(secret));
         if own.await.is_err() {
+            // All datacenters store their tokens in the primary, where `remove-datacenter` has to find them.
+            let description = match self.desired.secondary_of {
+                Some(_) => format!("{description} in datacenter {}", self.desired.datacenter),
+                None => description.to_owned(),
+            };
             let token = json!({
                 "SecretID": secret,
                 "Description": description,

@@ -1,0 +1,126 @@
+//! `kubectl consulcluster remove-datacenter`: removes what a deleted secondary datacenter has left in the primary.
+
+use anyhow::bail;
+use clap::Args as ClapArgs;
+use http::Method;
+use kube::ResourceExt as _;
+use serde_json::Value;
+
+use super::access::AclApi;
+use super::federation_secret::datacenter_name;
+use super::read::KubeContext;
+use crate::security::federation::Record;
+
+/// Serf's number for a member that is alive.
+const ALIVE: u64 = 1;
+
+/// How the descriptions of the tokens of a datacenter start. They end with its name.
+const TOKENS: [&str; 3] = [
+    "Replication to ",
+    "Operator of ConsulCluster ",
+    "Agents of this cluster ",
+];
+
+/// Arguments of `remove-datacenter`.
+#[derive(Debug, ClapArgs)]
+pub(super) struct RemoveArgs {
+    /// Name of the primary's ConsulCluster; optional if the namespace has only one
+    cluster: Option<String>,
+    /// Name of the secondary datacenter, whose ConsulCluster was deleted
+    #[arg(long, value_parser = datacenter_name)]
+    datacenter: String,
+}
+
+/// Runs `remove-datacenter`. Safe to repeat.
+pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Result<()> {
+    let cluster = context.cluster(args.cluster.as_deref()).await?;
+    let (name, removed) = (cluster.name_any(), args.datacenter.as_str());
+    if let Some(primary) = cluster.spec.secondary_of() {
+        bail!("\"{name}\" is a secondary datacenter: run this for the ConsulCluster of {primary}");
+    }
+    if removed == cluster.spec.agent_datacenter() {
+        bail!(
+            "{removed} is the primary datacenter: --datacenter needs the name of a secondary one"
+        );
+    }
+    let api = AclApi::new(context, &cluster).await?;
+    let members = api.call_agent(Method::GET, "members?wan=1").await?;
+    let members: Value = serde_json::from_str(&members)?;
+    let members: Vec<_> = items(&members)
+        .filter(|one| one["Tags"]["dc"] == removed)
+        .collect();
+    if let Some(alive) = members.iter().find(|one| one["Status"] == ALIVE) {
+        bail!(
+            "{} is alive: delete the ConsulCluster of {removed} first, and wait until gossip has noticed, which takes up to two minutes",
+            text(alive, "Name")
+        );
+    }
+    let tokens = api.call(Method::GET, "tokens", None).await?;
+    let tokens: Vec<_> = items(&tokens)
+        .filter(|token| is_of(token, removed))
+        .collect();
+    let policies = api.call(Method::GET, "policies", None).await?;
+    let record = Record::listed(&policies).find(|(datacenter, _)| *datacenter == removed);
+    if members.is_empty() && tokens.is_empty() && record.is_none() {
+        bail!("\"{name}\" knows no datacenter {removed}");
+    }
+    for member in &members {
+        let member = agent_client::escape_path(text(member, "Name"));
+        api.call_agent(Method::PUT, &format!("force-leave/{member}?wan=1&prune=1"))
+            .await?;
+    }
+    for token in &tokens {
+        let id = agent_client::escape_path(text(token, "AccessorID"));
+        api.call(Method::DELETE, &format!("token/{id}"), None)
+            .await?;
+    }
+    if let Some((_, id)) = record {
+        let id = agent_client::escape_path(id);
+        api.call(Method::DELETE, &format!("policy/{id}"), None)
+            .await?;
+    }
+    let (servers, tokens, namespace) = (members.len(), tokens.len(), &context.namespace);
+    crate::cli::print(&format!(
+        "removed datacenter {removed}: servers {servers}, tokens {tokens}; its CA is no longer trusted\n\
+         It had the gossip key, and certificates of the primary's CA. To replace both, run:\n  \
+         kubectl annotate --overwrite consulcluster {name} --namespace {namespace} consulcluster.dev/rotate-gossip-key=removed-{removed} consulcluster.dev/rotate-authority=removed-{removed}\n\
+         If you no longer trust it, also replace all global tokens: it had a copy of each.\n"
+    ))
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    object[field].as_str().unwrap_or_default()
+}
+
+/// Whether an operator or `federation-secret` has created the token for this datacenter.
+fn is_of(token: &Value, datacenter: &str) -> bool {
+    let description = text(token, "Description");
+    TOKENS.iter().any(|start| description.starts_with(start))
+        && description.ends_with(&format!(" datacenter {datacenter}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn tokens_of_users_and_of_other_datacenters_stay() {
+        for (description, is_removed) in [
+            ("Replication to datacenter west", true),
+            ("Operator of ConsulCluster prod/c in datacenter west", true),
+            ("Agents of this cluster answer DNS in datacenter west", true),
+            ("Agents of this cluster answer DNS", false),
+            ("Replication to datacenter northwest", false),
+            ("Billing in datacenter west", false),
+        ] {
+            let token = json!({"Description": description});
+            assert_eq!(is_of(&token, "west"), is_removed, "{description}");
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Sub-commands for one server: `transfer-leader` and `replace`. They ask the servers themselves, and not the status, so
+//! they are safe while no operator runs.
+
+use anyhow::{Context as _, anyhow, bail};
+use clap::Args as ClapArgs;
+use http::Method;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::ResourceExt as _;
+use kube::api::{DeleteParams, Preconditions};
+
+use super::access;
+use super::read::KubeContext;
+use crate::crd::ConsulCluster;
+use crate::driver::kube::agents::{Agents, Reach, Target};
+use crate::names;
+use crate::observe::{Agent, Observed, Process, Running};
+use crate::plan::safety::{StopMode, may_stop};
+use crate::plan::{ClusterState, Desired, Slot};
+
+/// Arguments of `transfer-leader`.
+#[derive(Debug, ClapArgs)]
+pub(super) struct TransferArgs {
+    /// Name of the ConsulCluster; optional if the namespace has only one
+    cluster: Option<String>,
+    /// The next leader, by pod name or ordinal [default: the first caught-up voter]
+    #[arg(long)]
+    to: Option<String>,
+}
+
+/// Arguments of `replace`.
+#[derive(Debug, ClapArgs)]
+pub(super) struct ReplaceArgs {
+    /// Name of the ConsulCluster; optional if the namespace has only one
+    cluster: Option<String>,
+    /// The server, by pod name or ordinal
+    #[arg(long)]
+    server: String,
+    /// Also delete its volume, so that it starts empty, on any node, and gets all data from the leader
+    #[arg(long)]
+    delete_volume: bool,
+}
+
+/// The servers of a cluster, and what they answer now.
+struct Servers {
+    cluster: ConsulCluster,
+    pods: Vec<Pod>,
+    targets: Vec<Target>,
+    agents: Agents,
+    desired: Desired,
+    observed: Observed,
+}
+
+/// Runs `transfer-leader`.
+pub(super) async fn transfer_leader(
+    context: &KubeContext,
+    args: &TransferArgs,
+) -> anyhow::Result<()> {
+    let servers = Servers::ask(context, args.cluster.as_deref()).await?;
+    let to = args.to.as_deref().map(|to| servers.find(to)).transpose()?;
+    servers.transfer(to.map(|(_, slot)| slot)).await
+}
+
+/// Runs `replace`.
+pub(super) async fn replace(context: &KubeContext, args: &ReplaceArgs) -> anyhow::Result<()> {
+    let servers = Servers::ask(context, args.cluster.as_deref()).await?;
+    let (own, state) = (servers.cluster.name_any(), servers.state());
+    let (number, slot) = servers.find(&args.server)?;
+    let name = names::server_pod(&own, number);
+    let pod = servers.pods.iter().find(|pod| pod.name_any() == name);
+    let pod = pod.with_context(|| {
+        format!("there is no pod {name}: see kubectl consulcluster status {own}")
+    })?;
+    let loses_data = args.delete_volume || servers.cluster.spec.ephemeral;
+    check_replaceable(&state, slot, loses_data)?;
+    if state.leader.is_some_and(|leader| leader.slot == slot) && state.voters() > 1 {
+        servers.transfer(None).await?;
+    }
+    if args.delete_volume {
+        // Kubernetes keeps the claim until its pod is gone.
+        let claim = names::claim(&own, number);
+        let claims = context.api::<PersistentVolumeClaim>();
+        let deleted = claims.delete(&claim, &DeleteParams::default()).await;
+        deleted.with_context(|| format!("cannot delete PersistentVolumeClaim {claim}"))?;
+    }
+    let params = DeleteParams::default().preconditions(Preconditions {
+        uid: pod.uid(),
+        resource_version: None,
+    });
+    let deleted = context.api::<Pod>().delete(&name, &params).await;
+    deleted.with_context(|| format!("cannot delete pod {name}"))?;
+    let volume = if args.delete_volume {
+        "an empty"
+    } else {
+        "its"
+    };
+    crate::cli::print(&format!(
+        "{name} restarts with {volume} volume; follow with `kubectl consulcluster status {own} --watch`\n"
+    ))
+}
+
+/// The operator's own rule for stopping a server, and that other servers have the data.
+fn check_replaceable(
+    state: &ClusterState<'_>,
+    slot: &Slot,
+    loses_data: bool,
+) -> anyhow::Result<()> {
+    if let Some(flagged) = state.flagged() {
+        bail!(
+            "{} still runs with -bootstrap: wait until the cluster is Ready",
+            flagged.name
+        );
+    }
+    may_stop(state, slot, StopMode::Stop).map_err(|why| anyhow!("{why}"))?;
+    if loses_data && state.votes(slot) && state.voters() == 1 {
+        bail!(
+            "{} has the only copy of the data: scale the cluster to 3 servers first",
+            slot.name
+        );
+    }
+    Ok(())
+}
+
+impl Servers {
+    async fn ask(context: &KubeContext, name: Option<&str>) -> anyhow::Result<Self> {
+        let cluster = context.cluster(name).await?;
+        let own = cluster.name_any();
+        let pods = context.servers(&own).await?;
+        let secrets = access::secrets(context, &cluster).await?;
+        let targets = context.targets(&cluster, &pods, secrets.as_ref());
+        let agents = Agents::new(context.client.clone(), Reach::Proxy);
+        let leader = cluster.status.as_ref().and_then(|s| s.leader.as_deref());
+        let mut answers = agents.ask_all(&targets, leader).await;
+        if answers.is_empty() {
+            bail!(
+                "no server of \"{own}\" responds: see kubectl consulcluster status {own}, and check that you may use pods/proxy"
+            );
+        }
+        if let Some((server, one)) = answers.iter().find(|(_, one)| !one.denied.is_empty()) {
+            bail!(
+                "{server} does not accept the token of Secret {}: {}",
+                names::cluster_secrets(&own),
+                one.denied
+            );
+        }
+        let desired = Desired::new(&cluster, |_, _| String::new());
+        let mut observed = Observed::default();
+        for (number, slot) in desired.server_slots.iter().enumerate() {
+            let name = names::server_pod(&own, number);
+            if let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) {
+                let process = Process::Running(Running {
+                    bootstrap: !pod.labels().contains_key(names::SERVES),
+                    stopping: pod.metadata.deletion_timestamp.is_some(),
+                    ..Running::default()
+                });
+                let agent = Agent {
+                    process,
+                    answers: answers.remove(&slot.name),
+                    ..Agent::default()
+                };
+                observed.servers.insert(slot.name.clone(), agent);
+            }
+        }
+        Ok(Servers {
+            cluster,
+            pods,
+            targets,
+            agents,
+            desired,
+            observed,
+        })
+    }
+
+    fn state(&self) -> ClusterState<'_> {
+        ClusterState::new(&self.desired, &self.observed)
+    }
+
+    /// A server by ordinal, pod name or node name.
+    fn find(&self, text: &str) -> anyhow::Result<(usize, &Slot)> {
+        let own = self.cluster.name_any();
+        let mut all = self.desired.wanted().iter().enumerate();
+        let is_named = |(number, slot): &(usize, &Slot)| {
+            [
+                &number.to_string(),
+                &names::server_pod(&own, *number),
+                &slot.name,
+            ]
+            .iter()
+            .any(|name| *name == text)
+        };
+        let last = self.desired.servers.saturating_sub(1);
+        all.find(is_named).with_context(|| {
+            format!("there is no server \"{text}\": use a pod name, or an ordinal from 0 to {last}")
+        })
+    }
+
+    async fn transfer(&self, to: Option<&Slot>) -> anyhow::Result<()> {
+        let state = self.state();
+        let leader = state
+            .leader
+            .context("there is no leader: see kubectl consulcluster status")?
+            .slot;
+        let mut others = self.desired.wanted().iter().filter(|slot| *slot != leader);
+        let to = to.or_else(|| others.find(|slot| state.caught_up(slot)));
+        let to = to.with_context(|| {
+            format!(
+                "no other server is a caught-up voter, so {} stays the leader",
+                leader.name
+            )
+        })?;
+        if to != leader {
+            let answers = state
+                .server(to)
+                .answers
+                .as_ref()
+                .filter(|_| state.caught_up(to));
+            let answers = answers.with_context(|| {
+                format!(
+                    "{} is not a caught-up voter, so {} stays the leader",
+                    to.name, leader.name
+                )
+            })?;
+            let id = agent_client::escape_path(&answers.node_id);
+            let path = format!("/v1/operator/raft/transfer-leader?id={id}");
+            let target = self
+                .targets
+                .iter()
+                .find(|target| target.node == leader.name);
+            let target = target.context("the leader has no pod")?;
+            self.agents.tell(target, Method::PUT, &path).await?;
+        }
+        crate::cli::print(&format!("{} is the leader\n", to.name))
+    }
+}
