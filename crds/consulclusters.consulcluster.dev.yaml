@@ -32,6 +32,10 @@ spec:
     - jsonPath: .status.version
       name: Version
       type: string
+    - description: Whether writes are accepted
+      jsonPath: .status.conditions[?(@.type=="Available")].status
+      name: Available
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -1656,8 +1660,9 @@ spec:
                 type: object
               resources:
                 description: |-
-                  CPU and memory requests and limits of each server. Running servers are resized in place
-                  where Kubernetes supports it. Otherwise they restart one at a time.
+                  CPU and memory requests and limits of each server. Default: requests of 100m and 128Mi, or none
+                  for a cluster that was created before release 0.4.0; `{}` requests nothing. Running servers are
+                  resized in place where Kubernetes supports it. Otherwise they restart one at a time.
                 nullable: true
                 properties:
                   claims:
@@ -2084,7 +2089,10 @@ spec:
                 maxItems: 32
                 type: array
               topologySpreadConstraints:
-                description: Topology spread constraints of the server pods. At most 8.
+                description: |-
+                  Topology spread constraints of the server pods. At most 8. Default: without
+                  `affinity.podAntiAffinity`, servers prefer different zones, unless the cluster was created before
+                  release 0.4.0.
                 items:
                   description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                   properties:
@@ -2174,7 +2182,7 @@ spec:
                 properties:
                   checkImage:
                     description: |-
-                      Check a new image with a short Job before the first server is updated: the image must be
+                      Check a new image, `config` or `extraArgs` with a short Job before any agent gets it: the image must be
                       pullable, accept the configuration, and support the cluster's data format. Default: true.
                     nullable: true
                     type: boolean

@@ -146,6 +146,7 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     printcolumn(name = "Leader", type_ = "string", json_path = ".status.leader"),
     printcolumn(name = "Voters", type_ = "integer", json_path = ".status.voters"),
     printcolumn(name = "Version", type_ = "string", json_path = ".status.version"),
+    printcolumn(name = "Available", type_ = "string", json_path = ".status.conditions[?(@.type==\"Available\")].status", description = "Whether writes are accepted"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Cluster-ID", type_ = "string", json_path = ".status.clusterID", priority = 1),
     printcolumn(name = "Flagged", type_ = "string", json_path = ".status.flagged", priority = 1, description = "Server that runs with -bootstrap"),
@@ -355,8 +356,9 @@ pub struct ConsulClusterSpec {
     #[schemars(schema_with = "pods::sidecars")]
     pub sidecars: Vec<KubernetesObject>,
 
-    /// CPU and memory requests and limits of each server. Running servers are resized in place
-    /// where Kubernetes supports it. Otherwise they restart one at a time.
+    /// CPU and memory requests and limits of each server. Default: requests of 100m and 128Mi, or none
+    /// for a cluster that was created before release 0.4.0; `{}` requests nothing. Running servers are
+    /// resized in place where Kubernetes supports it. Otherwise they restart one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
 
@@ -365,7 +367,9 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
 
-    /// Topology spread constraints of the server pods. At most 8.
+    /// Topology spread constraints of the server pods. At most 8. Default: without
+    /// `affinity.podAntiAffinity`, servers prefer different zones, unless the cluster was created before
+    /// release 0.4.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,

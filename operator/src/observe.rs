@@ -32,7 +32,7 @@ pub struct Observed {
     /// Clients by node name.
     #[serde(default)]
     pub clients: BTreeMap<String, Agent>,
-    /// Check of the image in the spec. Absent if the servers may have that image, and until the
+    /// Check of the configuration or the image in the spec. Absent if the servers may have both, and until the
     /// servers are back from a hibernation, which start with the image that they had.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_check: Option<ImageCheck>,
@@ -55,6 +55,10 @@ pub struct Observed {
     /// What is wrong with the addresses that the servers advertise.
     #[serde(default, skip_serializing_if = "Addresses::are_current")]
     pub addresses: Addresses,
+    /// Node names of the agents that cannot be queried because their certificate has expired, and that would start
+    /// with a valid one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expired: Vec<String>,
     /// The other datacenters. Of no meaning without `spec.federation`.
     #[serde(default, skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,
@@ -75,7 +79,7 @@ pub struct ForeignVolumes {
     pub refused: bool,
 }
 
-/// An image that no server gets before it was checked.
+/// An image or a configuration that no server gets before it was checked.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ImageCheck {
@@ -86,6 +90,20 @@ pub struct ImageCheck {
     /// How far the check is.
     #[serde(default)]
     pub state: ImageCheckState,
+    /// What is new.
+    #[serde(default)]
+    pub subject: CheckSubject,
+}
+
+/// What a check is about.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum CheckSubject {
+    /// Another image, with the configuration that is in use.
+    #[default]
+    Image,
+    /// Another configuration, with an image that is in use.
+    Config,
 }
 
 /// State of an image check.

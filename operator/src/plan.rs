@@ -34,7 +34,7 @@ pub use desired::{Desired, MAX_SERVERS, Mode, Slot};
 pub(crate) use federation::FEDERATED;
 pub use federation::FederationCheck;
 pub use health::RaisedAlarm;
-pub use overdue::overdue;
+pub use overdue::{Progress, overdue};
 pub use refusal::{Refusal, RefusedObjects, STEPS_PER_OBSERVATION_MAX, after_refusal};
 pub use step::{KeepReason, Launch, QuorumRecovery, RecoveryOffer, Stall, Step, Waiting};
 pub use text::explain;
@@ -47,7 +47,7 @@ pub const MAX_SERVERS_DOWN: usize = 1;
 
 /// The stages in order of priority; the first one with a step wins. Stages that restore a cluster
 /// come before those that could weaken it, so no server is stopped while anything else is broken.
-const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 34] = [
+const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 36] = [
     hibernation::rest,
     foreign_volumes::decide,
     bootstrap::form,
@@ -58,6 +58,7 @@ const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 34] = [
     heal::dead,
     bootstrap::expand,
     image_check::start,
+    heal::expired,
     external_access::readdress,
     heal::second_bootstrap,
     heal::stale_peer,
@@ -71,6 +72,7 @@ const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 34] = [
     reconfigure::scale_up,
     reconfigure::scale_down,
     bootstrap::settle,
+    image_check::before_hibernation,
     reconfigure::resize,
     reconfigure::roll,
     hibernation::begin,
@@ -111,7 +113,7 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Step {
     match step {
         // A reload stops nobody, so it need not wait for a healthy cluster: somebody may have changed
         // the log level to find out what is wrong.
-        Step::Wait(_) | Step::Stalled(Stall::ImageRefused { .. }) => {
+        Step::Wait(_) | Step::Stalled(Stall::ImageRefused { .. } | Stall::ConfigRefused { .. }) => {
             reload::reload(&state).unwrap_or(step)
         }
         _ => step,

@@ -107,6 +107,7 @@ impl Blocks {
             | Step::ForgetServer { .. }
             | Step::RemoveGhost { .. }
             | Step::CheckImage { .. }
+            | Step::CheckConfig { .. }
             | Step::Reload { .. }
             | Step::SetMinQuorum { .. }
             | Step::StartCopy { .. }

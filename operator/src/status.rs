@@ -49,7 +49,7 @@ pub(crate) fn status(
     };
     ConsulClusterStatus {
         observed_generation: generation,
-        phase: Some(phase(&state, step)),
+        phase: Some(continued(before.phase, phase(&state, step), &state, step)),
         message: Some(step.describe(observed)),
         cluster_id: before.cluster_id.or(recorded),
         replaced_cluster_id: before.replaced_cluster_id,
@@ -241,6 +241,16 @@ fn has_data(state: &ClusterState<'_>) -> bool {
     state.slots().iter().any(present)
 }
 
+/// Waiting for a server that a planned change has stopped or started is a part of that change, while there is a leader.
+fn continued(before: Option<Phase>, now: Phase, state: &ClusterState<'_>, step: &Step) -> Phase {
+    let awaits_server = now == Phase::Healing
+        && matches!(step, Step::Wait(_) | Step::Join { .. })
+        && state.leader.is_some();
+    before
+        .filter(|before| awaits_server && matches!(before, Phase::Updating | Phase::Scaling))
+        .unwrap_or(now)
+}
+
 /// The phase that corresponds to the step.
 fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
     let forming =
@@ -277,6 +287,7 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
             Phase::Scaling
         }
         Step::CheckImage { .. }
+        | Step::CheckConfig { .. }
         | Step::ReplaceServer { .. }
         | Step::TransferLeader { .. }
         | Step::Resize { .. }
@@ -300,7 +311,11 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
             Waiting::Death(_) => Phase::Scaling,
             Waiting::Backup(_) | Waiting::Hibernation(_) => Phase::Hibernating,
             Waiting::Unsafe(_) if !flagged => Phase::Updating,
-            Waiting::ImageCheck(_) | Waiting::Resize { .. } => Phase::Updating,
+            Waiting::ImageCheck(_)
+            | Waiting::ConfigCheck
+            | Waiting::Resize { .. }
+            | Waiting::Security
+            | Waiting::NodeAgents(_) => Phase::Updating,
             Waiting::Leader | Waiting::Answer(_) if forming && !flagged && has_data(state) => {
                 Phase::Adopting
             }

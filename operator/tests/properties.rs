@@ -113,6 +113,7 @@ fn no_server_changes_before_the_image_is_checked_and_the_dead_come_back() {
     let check = ImageCheck {
         image: "agent:2".into(),
         current: "agent:1".into(),
+        subject: operator::observe::CheckSubject::Image,
         state: ImageCheckState::Due,
     };
     let refused = ImageCheck {
@@ -226,6 +227,7 @@ fn another_image_is_checked_after_a_hibernation_and_not_before() {
     fake.image_check = Some(ImageCheck {
         image: "agent:2".into(),
         current: "agent:1".into(),
+        subject: operator::observe::CheckSubject::Image,
         state: ImageCheckState::Due,
     });
     assert!(fake.hibernate(ROUNDS), "{:?}", fake.steps);
@@ -590,6 +592,7 @@ fn image_check() -> impl Strategy<Value = Option<ImageCheck>> {
     let check = prop::sample::select(states).prop_map(|state| ImageCheck {
         image: "agent:2".into(),
         current: "agent:1".into(),
+        subject: operator::observe::CheckSubject::Image,
         state,
     });
     prop::option::weighted(0.2, check)

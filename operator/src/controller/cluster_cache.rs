@@ -3,14 +3,13 @@
 //! operator starts without it.
 
 use std::collections::{BTreeSet, HashMap};
-use std::mem::{Discriminant, discriminant};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::crd::{Alarm, ConsulClusterStatus, Remedy};
 use crate::driver::kube::converge::SupportState;
 use crate::driver::kube::steady_check::SteadyCheck;
-use crate::plan::{Step, Waiting};
+use crate::plan::{Progress, Step};
 use crate::problem::Problem;
 
 /// Namespace and name.
@@ -31,8 +30,10 @@ const EVENTS_MAX: usize = 200;
 struct CacheEntry {
     published: BTreeSet<(&'static str, String)>,
     last_step: Option<Step>,
-    /// The kind of the current wait, and its start.
-    waiting: Option<(Discriminant<Waiting>, Instant)>,
+    /// Warnings that are not published again when the cluster has been steady.
+    warned: BTreeSet<String>,
+    /// The progress towards one generation of the spec, and when it was last recorded.
+    progress: Option<(Option<i64>, Progress, Instant)>,
     /// `status.operator` at the last reconcile; `None` before the first one.
     writer: Option<Option<String>>,
     /// The fields of the last written status that the API server dropped, because its CRD is older.
@@ -177,13 +178,24 @@ impl ClusterCache {
         }
     }
 
-    /// For how long this kind of wait has been planned without another step in between.
-    pub(super) fn waited(&self, key: &Key, waiting: &Waiting) -> Duration {
+    /// Records a step. Returns the time spent in it since the cluster last made progress.
+    pub(super) fn spent(&self, key: &Key, generation: Option<i64>, step: &Step) -> Duration {
         let mut all = self.lock();
-        let current = &mut all.entry(key.clone()).or_default().waiting;
-        let kind = discriminant(waiting);
-        current.take_if(|(known, _)| *known != kind);
-        current.get_or_insert((kind, Instant::now())).1.elapsed()
+        let current = &mut all.entry(key.clone()).or_default().progress;
+        current.take_if(|(known, ..)| *known != generation);
+        let now = Instant::now();
+        let (_, progress, at) = current.get_or_insert((generation, Progress::default(), now));
+        progress.record(step, now - std::mem::replace(at, now))
+    }
+
+    /// Whether this operator has not published this warning yet.
+    pub(super) fn is_new_warning(&self, key: &Key, note: &str) -> bool {
+        let mut all = self.lock();
+        let warned = &mut all.entry(key.clone()).or_default().warned;
+        if warned.len() >= EVENTS_MAX {
+            warned.clear();
+        }
+        warned.insert(note.to_owned())
     }
 
     /// Whether `status.operator` has changed since the last reconcile.
@@ -235,9 +247,6 @@ impl ClusterCache {
         } else {
             0
         };
-        if !matches!(step, Step::Wait(_)) {
-            entry.waiting = None;
-        }
         if *step == Step::Steady {
             // From now on all Events are published again.
             entry.published.clear();

@@ -84,7 +84,7 @@ pub(super) fn reconcile_cluster<'a>(
             if let Err(Error::Impossible(problem)) = &applied {
                 match (&step, &next) {
                     // The step that takes its place does what the spec asks for, or says why not.
-                    (Step::Resize { .. } | Step::CheckImage { .. }, Some(_)) => {
+                    (Step::Resize { .. } | Step::CheckImage { .. } | Step::CheckConfig { .. }, Some(_)) => {
                         tracing::info!(namespace = key.0, cluster = key.1, %problem, "cannot {step}");
                     }
                     _ => driver.add_problems([(**problem).clone()]),
@@ -134,18 +134,22 @@ fn report<'a>(
         {
             worker.publish_once(key, &reference, event).await;
         }
+        for event in driver.pod_warnings(Timestamp::now()) {
+            if worker.cache.is_new_warning(key, &event.note) {
+                worker.publish(&reference, &event).await;
+            }
+        }
+        let unfinished = driver.unfinished().filter(|_| *step == Step::Steady);
+        let step = &unfinished.map_or_else(|| step.clone(), Step::Wait);
+        let spent = worker
+            .cache
+            .spent(key, driver.cluster().metadata.generation, step);
         // Rejected steps are reported; all other errors are expected to pass.
         let shown = match applied {
             Err(error) if error.is_reported(worker.cache.failures(key)) => {
                 Step::Stalled(Stall::refused(step, error.to_string()))
             }
-            _ => match step {
-                Step::Wait(waiting) => {
-                    overdue(waiting, worker.cache.waited(key, waiting), observed)
-                        .map_or_else(|| step.clone(), Step::Stalled)
-                }
-                other => other.clone(),
-            },
+            _ => overdue(step, spent, observed).map_or_else(|| step.clone(), Step::Stalled),
         };
         let mut status = driver.status(observed, &shown, Timestamp::now());
         let restoring = driver.reconcile_initial_restore(&mut status).await?;
@@ -264,7 +268,10 @@ fn carry_out<'a>(
             }
             // The cluster may serve like this for months.
             Step::Stalled(
-                Stall::ImageRefused { .. } | Stall::UnknownVoter { .. } | Stall::DataInUse { .. },
+                Stall::ImageRefused { .. }
+                | Stall::ConfigRefused { .. }
+                | Stall::UnknownVoter { .. }
+                | Stall::DataInUse { .. },
             ) => driver.renew_certificates(observed).await,
             Step::Wait(_) | Step::Stalled(_) if driver.may_change() => {
                 driver.renew_due_certificates(observed).await

@@ -236,7 +236,7 @@ pub struct UpdatePolicy {
     /// Pause before this kind of step until the field is removed. Default: no pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_before: Option<PauseBefore>,
-    /// Check a new image with a short Job before the first server is updated: the image must be
+    /// Check a new image, `config` or `extraArgs` with a short Job before any agent gets it: the image must be
     /// pullable, accept the configuration, and support the cluster's data format. Default: true.
     // No `bool` with a default: the API server would add it to every resource, and operators of
     // release 0.1.0 refuse fields that they do not know.

@@ -9,8 +9,10 @@ mod api_writes;
 mod apply;
 mod attempts;
 pub(crate) mod client;
+mod config_check;
 pub(crate) mod converge;
 mod data_copy;
+mod defaults;
 mod diff;
 mod error;
 pub(crate) mod events;
@@ -33,7 +35,9 @@ mod security;
 mod services;
 pub(crate) mod steady_check;
 mod targets;
+mod unfinished;
 mod volumes;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,7 +99,10 @@ pub struct Kube {
     shared: Arc<Shared>,
     namespace: String,
     name: String,
+    /// The resource with its defaults, and with the configuration that agents may have.
     cluster: ConsulCluster,
+    /// The resource with the configuration of its spec, if agents may not have that yet.
+    unchecked: Option<Box<ConsulCluster>>,
     desired: Desired,
     objects: KubeObjects,
     steady_check: Option<SteadyCheck>,
@@ -146,6 +153,7 @@ impl Kube {
             problems: None,
             workloads_applied: false,
             cluster,
+            unchecked: None,
             desired,
             objects: KubeObjects::default(),
             steady_check: None,
@@ -224,8 +232,9 @@ impl Kube {
         let pods = status.members.iter().filter(|member| member.pod.is_some());
         status.servers = i32::try_from(pods.count()).unwrap_or(i32::MAX);
         status.selector = Some(names::pod_selector(&self.name, "server"));
-        if let Some(awaited) = &self.awaited {
-            add_to_reconciling(&mut status, awaited);
+        if let Some(killed) = self.out_of_memory(now).next() {
+            add_to_reconciling(&mut status, &killed);
+            status.message = status.message.map(|text| format!("{text}; {killed}"));
         }
         if let Step::Reload { .. } = step {
             let text = "the kubelet updates the mounted files within a minute or two";
@@ -421,6 +430,7 @@ impl Driver for Kube {
 
     async fn observe(&mut self) -> Result<Observed, Error> {
         self.objects = self.read().await?;
+        defaults::fill_in(&mut self.cluster, &self.objects);
         self.objects.balancers = self.observe_balancers().await?;
         self.load_secrets().await?;
         let leader = self
@@ -440,7 +450,7 @@ impl Driver for Kube {
             // No agent would accept a request.
             Some(_) => BTreeMap::new(),
         };
-        self.objects.image_check = self.observe_image(&answers).await?;
+        self.objects.image_check = Box::pin(self.observe_checks(&answers)).await?;
         (self.objects.copy, self.objects.copied) = self.observe_copy().await?;
         (self.desired, self.objects.resizable) = self.desired_state()?;
         let versions = self.watched_secrets.clone();

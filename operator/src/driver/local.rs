@@ -403,7 +403,10 @@ impl Driver for Local {
         match step {
             // Local agents have neither an image nor resources of their own, and `operator local up`
             // refuses spec.bootstrap.from.
-            Step::CheckImage { .. } | Step::Resize { .. } | Step::StartCopy { .. } => {}
+            Step::CheckImage { .. }
+            | Step::CheckConfig { .. }
+            | Step::Resize { .. }
+            | Step::StartCopy { .. } => {}
             // Local agents have no volumes, and `operator local up` refuses a copied directory.
             Step::StopCopies { .. } | Step::CloneVolumes { .. } | Step::MoveVolumes { .. } => {}
             Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {}

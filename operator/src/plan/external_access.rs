@@ -1,7 +1,7 @@
 //! Servers whose advertised address is missing or wrong.
 
 use super::cluster_state::ClusterState;
-use super::reconfigure::outdated;
+use super::reconfigure::{SILENCE_MAX, outdated};
 use super::safety::{StopMode, may_stop};
 use super::{Slot, Step, Waiting};
 use crate::crd::PauseBefore;
@@ -30,10 +30,29 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
                 && may_stop(state, slot, StopMode::Stop).is_ok());
         is_safe && outdated(state, slot) && !leads && !state.caught_up(slot)
     };
-    let slot = state.desired.wanted().iter().find(is_due)?;
+    let slot = state.desired.wanted().iter().find(is_due);
+    let slot = slot.or_else(|| unreachable(state))?;
     (!is_paused).then(|| Step::ReplaceServer {
         server: slot.name.clone(),
     })
+}
+
+/// A server with a lost address, the leader last, once another one has failed to catch up. Connections from before the
+/// loss keep such servers in their quorum, but one that has restarted cannot reach them, so none could ever be spared.
+fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
+    let is_lost = |slot: &Slot| state.observed.addresses.lost.contains(&slot.name);
+    let is_cut_off = |slot: &Slot| {
+        let running = state.server(slot).running();
+        let had_time = running.is_some_and(|running| running.uptime() > SILENCE_MAX);
+        had_time && !is_lost(slot) && !state.caught_up(slot)
+    };
+    let wanted = state.desired.wanted();
+    let lost = wanted
+        .iter()
+        .filter(|slot| is_lost(slot) && outdated(state, slot));
+    let leads = |slot: &&Slot| state.leader.is_some_and(|leader| leader.slot == *slot);
+    lost.min_by_key(leads)
+        .filter(|_| wanted.iter().any(is_cut_off))
 }
 
 /// The wait that takes the place of a step which would start a server without its address.

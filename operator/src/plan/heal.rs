@@ -1,7 +1,7 @@
 //! Brings servers back into the cluster: restart, repair, join, and wait until they are caught up.
 
 use super::cluster_state::{ClusterState, startable};
-use super::reconfigure::outdated;
+use super::reconfigure::{SILENCE_MAX, outdated};
 use super::step::KeepReason;
 use super::{Slot, Stall, Step, Waiting, image_check};
 use crate::observe::{Agent, Process, RaftData};
@@ -21,14 +21,19 @@ pub(super) fn denied(state: &ClusterState<'_>) -> Option<Step> {
 ///
 /// If there is a leader, its configuration says which servers belong to the cluster. Otherwise
 /// every server with data may be needed for a quorum, including one that is no longer in the spec
-/// but still has a vote.
+/// but still has a vote. So may one under a leader without a quorum, which cannot remove it.
 pub(super) fn dead(state: &ClusterState<'_>) -> Option<Step> {
+    let is_stopped = |slot: &&Slot| state.votes(slot) && state.server(slot).running().is_none();
+    let stopped = state.slots().iter().filter(is_stopped).count();
+    let lacks_quorum = stopped * 2 >= state.voters();
     let gone = |slot: &&Slot| {
         let agent = state.server(slot);
         let wanted = state.desired.wanted().contains(slot);
+        let has_data = agent.raft_data == RaftData::Present;
         let belongs = match state.leader {
-            Some(_) => wanted && state.peer(slot).is_some(),
-            None => agent.raft_data == RaftData::Present && (wanted || state.votes(slot)),
+            Some(_) if wanted => state.peer(slot).is_some(),
+            Some(_) => lacks_quorum && has_data && state.votes(slot),
+            None => has_data && (wanted || state.votes(slot)),
         };
         belongs && startable(agent)
     };
@@ -37,6 +42,31 @@ pub(super) fn dead(state: &ClusterState<'_>) -> Option<Step> {
         .iter()
         .find(gone)
         .map(|slot| Step::RestartDead(state.launch(slot, true)))
+}
+
+/// Restarts agents whose certificate has expired, servers one at a time. A reload would have to be requested over TLS.
+/// No new connection reaches such a server, so the quorum is not waited for.
+pub(super) fn expired(state: &ClusterState<'_>) -> Option<Step> {
+    let has_expired = |slot: &&Slot| state.observed.expired.contains(&slot.name);
+    let restarts = |slot: &Slot| {
+        let agent = state.server(slot);
+        let is_silent = agent.answers.is_none() && agent.stuck().is_none() && !has_expired(&slot);
+        agent.running().is_some_and(|running| {
+            running.lost.is_empty()
+                && (running.stopping || (is_silent && running.uptime() < SILENCE_MAX))
+        })
+    };
+    if state.slots().iter().any(restarts) {
+        return None;
+    }
+    if let Some(slot) = state.slots().iter().find(has_expired) {
+        let server = slot.name.clone();
+        return Some(Step::ReplaceServer { server });
+    }
+    let mut clients = state.desired.client_slots.iter().filter(has_expired);
+    let slot = clients.find(|slot| !state.stopping(state.client(slot), slot))?;
+    let client = slot.name.clone();
+    Some(Step::StopClient { client })
 }
 
 /// Moves the data of an accidental second bootstrap server aside, so that it can join this cluster.

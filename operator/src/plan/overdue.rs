@@ -1,21 +1,82 @@
 //! When a wait has lasted so long that somebody has to look. Pure.
 
+use std::collections::HashMap;
+use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
-use super::{Stall, Waiting};
+use super::{Stall, Step, Waiting};
 use crate::observe::Observed;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// The stall to report instead of a wait that has lasted this long. The operator goes on waiting.
-pub fn overdue(waiting: &Waiting, waited: Duration, observed: &Observed) -> Option<Stall> {
+/// Minutes after which a step that is planned again and again counts as having no effect. A reload takes two.
+const REPEATED_MINUTES_MAX: u32 = 10;
+
+/// Maximum number of remembered steps. A rolling update of 200 clients has as many.
+const STEPS_MAX: usize = 1000;
+
+/// The time spent in each kind of wait, and in each step, since the cluster last made progress. A step that was taken
+/// before is no progress, so a loop of steps and waits becomes overdue like a single wait.
+#[derive(Debug, Default)]
+pub struct Progress {
+    spent: HashMap<Activity, Duration>,
+    last: Option<Activity>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum Activity {
+    Wait(Discriminant<Waiting>),
+    Step(String),
+}
+
+impl Progress {
+    /// Records a planned step, `elapsed` after the one before. Returns the time spent in it without progress.
+    pub fn record(&mut self, step: &Step, elapsed: Duration) -> Duration {
+        if let Some(last) = self.last.take() {
+            *self.spent.entry(last).or_default() += elapsed;
+        }
+        let activity = match step {
+            Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {
+                self.spent.clear();
+                return Duration::ZERO;
+            }
+            Step::Wait(waiting) => Activity::Wait(discriminant(waiting)),
+            other => Activity::Step(other.to_string()),
+        };
+        if matches!(activity, Activity::Step(_)) && !self.spent.contains_key(&activity) {
+            if self.spent.len() >= STEPS_MAX {
+                self.spent.clear();
+            }
+            self.spent
+                .values_mut()
+                .for_each(|time| *time = Duration::ZERO);
+        }
+        self.last = Some(activity.clone());
+        *self.spent.entry(activity).or_default()
+    }
+}
+
+/// The stall to report instead of a step in which this much time was spent. The operator goes on with the step.
+pub fn overdue(step: &Step, spent: Duration, observed: &Observed) -> Option<Stall> {
+    if let Step::Wait(waiting) = step {
+        return overdue_wait(waiting, spent, observed);
+    }
+    let minutes = REPEATED_MINUTES_MAX;
+    (spent >= MINUTE * minutes).then(|| Stall::WithoutEffect {
+        step: step.to_string(),
+        minutes,
+    })
+}
+
+fn overdue_wait(waiting: &Waiting, waited: Duration, observed: &Observed) -> Option<Stall> {
     let minutes = match waiting {
         // Somebody asked for it, or a Job has a time limit of its own.
         Waiting::Paused
         | Waiting::PausedBefore(_)
         | Waiting::Backup(_)
         | Waiting::Copy { .. }
-        | Waiting::ImageCheck(_) => return None,
+        | Waiting::ImageCheck(_)
+        | Waiting::ConfigCheck => return None,
         Waiting::Token { .. } => 1,
         Waiting::Answer(_)
         | Waiting::Exit(_)
@@ -29,9 +90,9 @@ pub fn overdue(waiting: &Waiting, waited: Duration, observed: &Observed) -> Opti
         | Waiting::Start { .. }
         | Waiting::NotReady { .. } => 5,
         Waiting::Address(_) | Waiting::Resize { .. } => 10,
-        Waiting::Federation(_) | Waiting::Replication { .. } => 15,
-        // `updatePolicy` may ask for long pauses.
-        Waiting::Unsafe(_) => 60,
+        Waiting::Federation(_) | Waiting::Replication { .. } | Waiting::Security => 15,
+        // `updatePolicy` may ask for long pauses, and a DaemonSet replaces one pod at a time.
+        Waiting::Unsafe(_) | Waiting::NodeAgents(_) => 60,
     };
     (waited >= MINUTE * minutes).then(|| Stall::Overdue {
         waiting: waiting.clone(),
@@ -66,7 +127,7 @@ mod tests {
             servers: [("a".to_owned(), agent)].into(),
             ..Observed::default()
         };
-        let waiting = Waiting::Answer("a".to_owned());
+        let waiting = Step::Wait(Waiting::Answer("a".to_owned()));
         assert_eq!(overdue(&waiting, MINUTE * 4, &observed), None);
         let said = overdue(&waiting, MINUTE * 5, &observed)
             .unwrap()
@@ -74,6 +135,25 @@ mod tests {
         let wanted =
             "for more than 5 min, a does not respond yet: no response within 3 s; inspect its pod";
         assert!(said.starts_with(wanted), "{said}");
-        assert_eq!(overdue(&Waiting::Paused, Duration::MAX, &observed), None);
+        let paused = Step::Wait(Waiting::Paused);
+        assert_eq!(overdue(&paused, Duration::MAX, &observed), None);
+    }
+
+    #[test]
+    fn only_a_new_step_is_progress() {
+        let restart = |server: &str| Step::ReplaceServer {
+            server: server.to_owned(),
+        };
+        let wait = Step::Wait(Waiting::Leader);
+        let mut progress = Progress::default();
+        for round in 0..=REPEATED_MINUTES_MAX {
+            assert_eq!(progress.record(&restart("a"), MINUTE), MINUTE * round);
+            assert_eq!(progress.record(&wait, MINUTE), MINUTE * round);
+        }
+        let spent = progress.record(&restart("a"), MINUTE);
+        let stall = overdue(&restart("a"), spent, &Observed::default()).unwrap();
+        assert_eq!(stall.reason(), "Overdue");
+        assert_eq!(progress.record(&restart("b"), MINUTE), Duration::ZERO);
+        assert_eq!(progress.record(&wait, MINUTE), Duration::ZERO);
     }
 }

@@ -12,7 +12,7 @@ use crate::observe::{Peer, RaftData, Resize};
 
 /// How long an agent with an outdated configuration may be silent before the current one is tried.
 /// Far above any start time.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 fn paused(state: &ClusterState<'_>, kind: PauseBefore) -> Option<Step> {
     (state.desired.update_policy.pause_before == Some(kind))

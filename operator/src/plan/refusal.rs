@@ -37,7 +37,7 @@ pub fn after_refusal(observed: &Observed, step: &Step, refusal: &Refusal) -> Opt
     let mut next = observed.clone();
     match (step, refusal.objects) {
         (Step::StartClients(_) | Step::StopClient { .. }, Some(_)) => next.clients_refused = true,
-        (Step::CheckImage { .. }, _) => {
+        (Step::CheckImage { .. } | Step::CheckConfig { .. }, _) => {
             next.image_check.as_mut()?.state = ImageCheckState::Refused(refusal.error.clone());
         }
         // What Kubernetes refuses for one server, it refuses for all. They restart instead.

@@ -173,6 +173,11 @@ pub enum Step {
         /// The image.
         image: String,
     },
+    /// Check another configuration before any agent gets it.
+    CheckConfig {
+        /// The image whose agent checks it.
+        image: String,
+    },
     /// Stop a server without leaving, so that it restarts with the current configuration.
     ReplaceServer {
         /// Node name.
@@ -297,6 +302,12 @@ pub enum Waiting {
     Unsafe(Unsafe),
     /// This image is being checked.
     ImageCheck(String),
+    /// The configuration is being checked.
+    ConfigCheck,
+    /// The servers match the spec, but gossip encryption, TLS or ACLs do not yet.
+    Security,
+    /// Agents of the DaemonSet do not match the spec yet, as the text says.
+    NodeAgents(String),
     /// A running server does not have its changed resources yet.
     Resize {
         /// Node name.
@@ -401,6 +412,11 @@ pub enum Stall {
         /// What is wrong, in the words of the platform or the agent.
         error: String,
     },
+    /// Agents cannot change to the configuration in the spec.
+    ConfigRefused {
+        /// What is wrong, in the words of the platform or the agent.
+        error: String,
+    },
     /// The data of another cluster cannot be copied. It is tried again all the same.
     CopyFailed {
         /// URL of the other cluster.
@@ -428,6 +444,13 @@ pub enum Stall {
         waiting: Waiting,
         /// Why the awaited agent does not respond. Empty if that is unknown, or the wait is for something else.
         silence: String,
+        /// The limit.
+        minutes: u32,
+    },
+    /// A step has been repeated for too long.
+    WithoutEffect {
+        /// The step.
+        step: String,
         /// The limit.
         minutes: u32,
     },

@@ -122,6 +122,9 @@ impl Display for Step {
                     "check the image {image} before the first server is updated"
                 )
             }
+            Step::CheckConfig { image } => {
+                write!(f, "check the new configuration with the agent of {image}")
+            }
             Step::ReplaceServer { server } => {
                 write!(f, "restart {server} with the new configuration")
             }

@@ -137,10 +137,12 @@ pub(super) fn continue_rotation(secrets: &ClusterSecrets, next: &NextCertificate
     Action::Save(Box::new(kept), why.to_owned())
 }
 
-/// Whether the certificates are due, or being replaced under the same authority.
+/// Whether the certificates are due, or being replaced under the same authority. Expired ones are replaced under any:
+/// the cluster cannot become steady with them.
 pub(crate) fn is_renewing(secrets: &ClusterSecrets, now: i64) -> bool {
     match &secrets.next {
         _ if secrets.stages.tls < Stage::Full => false,
+        _ if pem::validity(&secrets.server.cert).is_ok_and(|valid| valid.ends < now) => true,
         // Among several authorities of the user, another one may have signed the new certificates.
         Some(next) => {
             next.authorities == secrets.authorities

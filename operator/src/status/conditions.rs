@@ -56,7 +56,7 @@ pub(super) fn conditions(
     generation: Option<i64>,
 ) -> Vec<Condition> {
     let available = hibernated(state, step).unwrap_or_else(|| available(state));
-    let (single, bootstrapped) = (single_cluster(state), bootstrapped(state));
+    let (single, bootstrapped) = (single_cluster(state), bootstrapped(state, before));
     let consistent = consistent(state, alarms);
     let said = [
         (
@@ -254,7 +254,7 @@ fn consistent(state: &ClusterState<'_>, found: &[Alarm]) -> ConditionValue {
     }
 }
 
-fn bootstrapped(state: &ClusterState<'_>) -> ConditionValue {
+fn bootstrapped(state: &ClusterState<'_>, before: &[Condition]) -> ConditionValue {
     if let Some(flagged) = state.flagged() {
         return no(
             "BootstrapFlagInUse",
@@ -264,7 +264,8 @@ fn bootstrapped(state: &ClusterState<'_>) -> ConditionValue {
     if !matches!(state.observed.bootstrap, BootstrapState::Done(_)) {
         return no("NotFormed", "the cluster does not exist yet");
     }
-    if silent(state) {
+    // An outage does not undo a bootstrap.
+    if silent(state) && !condition::is_true(before, condition::BOOTSTRAPPED) {
         return unknown("NoAnswer", silence(state));
     }
     let answers = state

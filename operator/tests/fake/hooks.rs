@@ -51,6 +51,21 @@ impl Fake {
         self.join(agent, to);
     }
 
+    /// `-retry-join`: an agent that knows nobody joins a server that may be of its cluster.
+    pub(crate) fn retry_join(&mut self, agent: &str) {
+        let cluster = |name: &str| self.folder(name).and_then(|f| f.cluster);
+        let leaders = self.clusters.values().filter_map(|c| c.leader.clone());
+        let mut leaders = leaders
+            .filter(|to| to != agent && cluster(agent).is_none_or(|own| Some(own) == cluster(to)));
+        let is_alone = self
+            .nodes
+            .get(agent)
+            .is_some_and(|node| node.gossip.is_empty());
+        if let Some(to) = leaders.next().filter(|_| is_alone) {
+            self.join(agent, &to);
+        }
+    }
+
     pub(crate) fn tell_transfer(&mut self, from: &str, to: &str) {
         self.transfer(from, to);
     }
@@ -228,6 +243,7 @@ impl Fake {
             committed: own.log,
             term,
             leader: None,
+            deposed: None,
             min_quorum: cluster.min_quorum,
         };
         self.clusters.insert(id, alone);

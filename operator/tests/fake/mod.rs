@@ -69,6 +69,8 @@ struct Cluster {
     committed: u64,
     term: u64,
     leader: Option<String>,
+    /// The last leader, if it has lost its quorum and still runs.
+    deposed: Option<String>,
     /// Autopilot's `MinQuorum`.
     min_quorum: u32,
 }
@@ -83,6 +85,8 @@ pub(crate) struct Fake {
     pub(crate) formed: u128,
     strangers: u128,
     pub(crate) steps: Vec<Step>,
+    /// Whether a leader without a quorum still says that it leads, as real ones do.
+    pub(crate) has_stale_leaders: bool,
     /// Check of another image, as the operator observes it.
     pub(crate) image_check: Option<ImageCheck>,
     nodes: BTreeMap<String, Node>,
@@ -100,6 +104,7 @@ impl Fake {
             formed: 0,
             strangers: 0,
             steps: Vec::new(),
+            has_stale_leaders: false,
             image_check: None,
             nodes,
             clusters,
@@ -264,6 +269,7 @@ impl Fake {
             .collect();
         for cluster in self.clusters.values_mut() {
             cluster.leader = cluster.leader.take().filter(|leader| up.contains(leader));
+            cluster.deposed = cluster.deposed.take().filter(|leader| up.contains(leader));
         }
     }
 
@@ -292,6 +298,7 @@ impl Fake {
             committed: 3,
             term: 1,
             leader,
+            deposed: None,
             min_quorum: 0,
         };
         self.clusters.insert(id, cluster);
@@ -358,7 +365,8 @@ impl Fake {
         let cluster = node.folder.as_ref().and_then(|f| f.cluster);
         let truth = cluster.and_then(|id| self.clusters.get(&id));
         let peers = truth.map(|c| &c.config[..]).unwrap_or_default();
-        let leads = truth.is_some_and(|c| c.leader.as_deref() == Some(name));
+        let leads =
+            truth.is_some_and(|c| c.leader.as_deref().or(c.deposed.as_deref()) == Some(name));
         let raft = Raft {
             role: if leads {
                 RaftRole::Leader
@@ -421,7 +429,7 @@ impl Fake {
             Step::Reload { agents } => panic!("{agents:?} have no live settings here"),
             Step::Resize { server } => panic!("{server} has no resources here"),
             Step::StartCopy { from } => panic!("nobody asks for the data of {from} here"),
-            Step::CheckImage { image } => {
+            Step::CheckImage { image } | Step::CheckConfig { image } => {
                 let check = self.image_check.as_mut();
                 let check = check.filter(|check| check.image == *image);
                 let check = check.unwrap_or_else(|| panic!("nobody asks for {image}"));

@@ -110,7 +110,8 @@ impl Fake {
         let voters: Vec<_> = cluster.config.iter().filter(|m| m.voter).cloned().collect();
         let active: Vec<_> = voters.iter().filter(|m| self.takes_part(m)).collect();
         if active.len() <= voters.len() / 2 {
-            cluster.leader = None;
+            let last = cluster.leader.take().or(cluster.deposed.take());
+            cluster.deposed = last.filter(|_| self.has_stale_leaders);
         } else if !cluster
             .leader
             .as_ref()
@@ -126,6 +127,7 @@ impl Fake {
                 .max_by_key(|m| self.folder(&m.name).map(|f| f.log))
                 .map(|m| m.name.clone());
             cluster.term += 1;
+            cluster.deposed = None;
         }
         if let Some(leader) = cluster.leader.clone() {
             self.lead(id, &mut cluster, &leader);

@@ -470,7 +470,8 @@ impl World {
             // Deletions need a precondition where a running server could be hit.
             "pods" => {
                 let as_seen = !body["preconditions"]["resourceVersion"].is_null();
-                self.terminate(name, as_seen);
+                let uid = object["metadata"]["uid"].to_string();
+                self.terminate(name, as_seen && !self.expired.contains(&uid));
             }
             "statefulsets" => {
                 assert_eq!(body["propagationPolicy"], "Foreground");
@@ -498,13 +499,16 @@ impl World {
             .get("statefulsets", "demo-server")
             .and_then(|set| set["spec"]["replicas"].as_u64())
             .unwrap_or(0);
-        let servers = self.list("pods").filter(|pod| self.is_ready(pod));
+        let counts = |pod: &Value| {
+            self.is_ready(pod) && !self.deletions.contains_key(&controllers::name(pod))
+        };
+        let servers = self.list("pods").filter(|pod| counts(pod));
         // A pod that is not ready is only evicted if the budget holds without it.
-        let left = servers.count() as u64 - u64::from(self.is_ready(&pod));
+        let left = servers.count() as u64 - u64::from(counts(&pod));
         if left + allowed.unwrap_or(0) < wanted {
             return refuse(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests");
         }
-        self.terminate(name, true);
+        self.terminate(name, !self.expired.contains(&uid.to_string()));
         (StatusCode::CREATED, body.to_string())
     }
 
@@ -521,6 +525,14 @@ impl World {
         let Some(answers) = self.agents.ask(&pod) else {
             return refuse(StatusCode::SERVICE_UNAVAILABLE, "no endpoints available");
         };
+        let uid = self.get("pods", &pod).unwrap()["metadata"]["uid"].to_string();
+        if self.expired.contains(&uid) {
+            let why = format!(
+                "invalid peer certificate: certificate expired: verification time {}",
+                self.reads
+            );
+            return refuse(StatusCode::SERVICE_UNAVAILABLE, &why);
+        }
         if let Some(answer) = self.protection(&pod, call) {
             return answer;
         }
@@ -540,7 +552,12 @@ impl World {
             "/v1/catalog/nodes" => return ok(&self.catalog_nodes()),
             "/v1/operator/raft/configuration" => return ok(&controllers::configuration(&answers)),
             "/v1/operator/autopilot/configuration" => return self.autopilot(&pod, &answers, body),
-            "/v1/agent/leave" => self.agents.tell_leave(&pod),
+            "/v1/agent/leave" => {
+                self.agents.tell_leave(&pod);
+                if call.query.contains("linger") {
+                    self.lingering.insert(uid, 30);
+                }
+            }
             "/v1/operator/raft/transfer-leader" => self.agents.tell_transfer(&pod, &id),
             path => match (
                 path.strip_prefix("/v1/agent/join/"),

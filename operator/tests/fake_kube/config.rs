@@ -10,7 +10,44 @@ use super::api::{Answer, refuse};
 /// A log level that agents refuse.
 pub(crate) const BAD_LEVEL: &str = "LOUD";
 
+/// A key, or with a dash a flag, that no agent knows.
+pub(crate) const TYPO: &str = "log_levle";
+
+/// A key that agents of [`OLD_IMAGE`] do not know.
+pub(crate) const NEW_KEY: &str = "enable_future";
+pub(crate) const OLD_IMAGE: &str = "agent:1";
+
+/// Why the agent of a pod refuses its arguments or these files.
+fn refusal(pod: &Value, files: &Value) -> Option<String> {
+    let (agent, config) = (&pod["spec"]["containers"][0], read(files, "agent.json"));
+    let mut args = agent["args"].as_array().into_iter().flatten();
+    let why = if config["log_level"] == BAD_LEVEL {
+        format!("Invalid log level: {BAD_LEVEL}")
+    } else if !config[TYPO].is_null() || args.any(|arg| *arg == format!("-{TYPO}")) {
+        format!("invalid config key {TYPO}")
+    } else if !config[NEW_KEY].is_null() && agent["image"] == OLD_IMAGE {
+        format!("invalid config key {NEW_KEY}")
+    } else {
+        return None;
+    };
+    Some(why)
+}
+
 impl World {
+    /// Why the agent of this pod would not start now.
+    pub(crate) fn start_refusal(&self, pod: &Value) -> Option<String> {
+        refusal(pod, &self.files_of(true))
+    }
+
+    /// The result of `agent validate` in the pod of a check. None while the pod cannot mount its file.
+    pub(super) fn validate(&self, pod: &Value) -> Option<Result<(), String>> {
+        let mut files = self.files_of(true);
+        if let Some(key) = pod["spec"]["volumes"][0]["configMap"]["items"][0]["key"].as_str() {
+            files = json!({"agent.json": files.get(key)?});
+        }
+        Some(refusal(pod, &files).map_or(Ok(()), Err))
+    }
+
     fn pod_uid(&self, pod: &str) -> String {
         let pod = self.get("pods", pod).unwrap();
         pod["metadata"]["uid"].to_string()
@@ -69,6 +106,18 @@ impl World {
         files
             .map(|files| read(files, "agent.json")[key].clone())
             .collect()
+    }
+
+    /// Takes the defaults of release 0.4.0 out of the servers' template.
+    pub(crate) fn forget_defaults(&mut self) {
+        let template = &mut self.edit("statefulsets", "demo-server")["spec"]["template"];
+        template["metadata"]["annotations"] = json!({});
+        let pod = template["spec"].as_object_mut().unwrap();
+        pod.shift_remove("topologySpreadConstraints");
+        pod["containers"][0]
+            .as_object_mut()
+            .unwrap()
+            .shift_remove("resources");
     }
 
     /// Agents that an operator of release 0.1.0 has configured do not know their live settings.

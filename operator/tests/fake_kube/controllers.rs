@@ -67,6 +67,12 @@ impl World {
         let pods: Vec<_> = agents.map(name).collect();
         pods.iter().for_each(|pod| self.turn_pod(pod));
         self.turn_jobs();
+        let (ready, desired) = self.node_agents;
+        let key = ("daemonsets".to_owned(), "demo-client-agent".to_owned());
+        if let Some(set) = self.objects.get_mut(&key) {
+            set["status"] = json!({"observedGeneration": set["metadata"]["generation"], "numberReady": ready, "numberMisscheduled": 0,
+                "desiredNumberScheduled": desired, "currentNumberScheduled": desired, "updatedNumberScheduled": desired});
+        }
         self.turn_claims();
         self.agents.bootstrap = operator::observe::BootstrapState::Open;
         self.agents.pass();
@@ -154,7 +160,12 @@ impl World {
         }
         object["metadata"]["deletionTimestamp"] = json!(NOW);
         let leave = leaves_on_stop(object);
-        if checked {
+        if self.kubelet_delay > 0 && !leave {
+            if checked {
+                self.agents.clone().stop_checked(pod, leave);
+            }
+            self.deletions.insert(pod.to_owned(), self.kubelet_delay);
+        } else if checked {
             self.agents.stop_checked(pod, leave);
         } else {
             self.agents.kill(pod);
@@ -167,11 +178,24 @@ impl World {
             return;
         };
         let runs = self.agents.runs(pod);
-        if !object["metadata"]["deletionTimestamp"].is_null() {
-            if !runs {
-                self.remove("pods", pod);
+        match self.deletions.remove(pod) {
+            Some(0) => return self.agents.kill(pod),
+            Some(left) => drop(self.deletions.insert(pod.to_owned(), left - 1)),
+            None if !object["metadata"]["deletionTimestamp"].is_null() => {
+                if !runs {
+                    self.remove("pods", pod);
+                }
+                return;
             }
+            None => {}
+        }
+        let uid = object["metadata"]["uid"].to_string();
+        if let Some(left @ 1..) = self.lingering.get_mut(&uid) {
+            *left -= 1;
             return;
+        }
+        if self.retry_join {
+            self.agents.retry_join(pod);
         }
         let waiting = |reason: &str| json!({"waiting": {"reason": reason, "message": "not found"}});
         let bad = object["spec"]["containers"][0]["image"] == self.bad_image.as_str();
@@ -181,7 +205,7 @@ impl World {
         let mut restarts = 0;
         let state = if bad {
             waiting("ErrImagePull")
-        } else if self.agents.is_corrupt(pod) {
+        } else if self.agents.is_corrupt(pod) || (!runs && self.start_refusal(&object).is_some()) {
             restarts = 5;
             waiting("CrashLoopBackOff")
         } else {

@@ -187,6 +187,11 @@ impl World {
         (self.stale, self.stale_next) = (0, 0);
     }
 
+    /// Whether the next reconciliation reads the current state, and no request of it is delayed.
+    pub(crate) fn sees_all(&self) -> bool {
+        self.stale == 0 && self.stale_next == 0 && self.cut.is_none()
+    }
+
     /// Records the current objects for later stale reads.
     pub(super) fn remember(&mut self) {
         self.history.push_back(self.objects.clone());

@@ -95,7 +95,13 @@ impl World {
         if self.get("pods", &pod_name).is_some() {
             let image = &job["spec"]["template"]["spec"]["containers"][0]["image"];
             let image = image.as_str().unwrap();
-            let state = self.result_of(image);
+            let state = match self.validate(&job["spec"]["template"]) {
+                None => return,
+                Some(Err(why)) if image != self.bad_image => {
+                    json!({"terminated": {"exitCode": 1, "message": why}})
+                }
+                Some(_) => self.result_of(image),
+            };
             if !state["terminated"].is_null() {
                 self.checked.insert(image.to_owned());
             }

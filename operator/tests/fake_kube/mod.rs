@@ -31,7 +31,7 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::fake::{self, Fake};
-pub(crate) use config::BAD_LEVEL;
+pub(crate) use config::{BAD_LEVEL, NEW_KEY, OLD_IMAGE, TYPO};
 use faults::Fate;
 pub(crate) use faults::{CUTS, Cut, STALE_TURNS_MAX};
 pub(crate) use resize::Resizing;
@@ -68,6 +68,18 @@ pub(crate) struct World {
     /// The same for the next reconciliation.
     stale_next: usize,
     history: VecDeque<Objects>,
+    /// Turns until the kubelet acts on the deletion of a pod. Until then it also restarts its container.
+    pub(crate) kubelet_delay: usize,
+    /// The turns that are left of that, by pod.
+    deletions: BTreeMap<String, usize>,
+    /// Turns for which an agent stays after its leave, by the UID of its pod.
+    lingering: BTreeMap<String, usize>,
+    /// Whether agents join by themselves.
+    pub(crate) retry_join: bool,
+    /// UIDs of the pods whose certificate has expired.
+    pub(crate) expired: BTreeSet<String>,
+    /// Ready and desired pods of the DaemonSet.
+    pub(crate) node_agents: (u32, u32),
     /// An image that cannot be pulled.
     pub(crate) bad_image: String,
     /// Exit code and last words of the check of an image, if it is not an ordinary agent.
@@ -141,6 +153,12 @@ impl FakeKube {
             stale: 0,
             stale_next: 0,
             history: VecDeque::new(),
+            kubelet_delay: 0,
+            deletions: BTreeMap::new(),
+            lingering: BTreeMap::new(),
+            retry_join: false,
+            expired: BTreeSet::new(),
+            node_agents: (0, 0),
             bad_image: "bad".into(),
             check_results: BTreeMap::new(),
             checked: BTreeSet::new(),

@@ -523,6 +523,7 @@ metadata:
     blockOwnerDeletion: true
   annotations:
     consulcluster.dev/resizable-revisions: 103b132387 a5e64b8bf3
+    consulcluster.dev/extra-args: 11..13
 spec:
   serviceName: demo-server
   replicas: 3

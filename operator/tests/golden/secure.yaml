@@ -469,6 +469,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/extra-args: 0..0
 spec:
   serviceName: demo-server
   replicas: 3

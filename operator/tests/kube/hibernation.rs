@@ -116,7 +116,7 @@ async fn a_cluster_with_a_refused_setting_does_not_hibernate() {
     for _ in 0..20 {
         platform.round(&operator).await;
     }
-    assert_eq!(platform.world().list("pods").count(), 3);
+    assert_eq!(platform.world().agents.running(), 3);
     let said = platform.world().condition("Stalled");
     assert!(said.contains("Invalid log level"), "{said}");
     let config = json!({"log_level": "INFO"});

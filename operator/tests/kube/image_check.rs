@@ -38,14 +38,14 @@ fn checks(platform: &FakeKube) -> usize {
     writes.filter(|write| *write == "POST jobs").count()
 }
 
-async fn settled(spec: Value) -> FakeKube {
+pub(crate) async fn settled(spec: Value) -> FakeKube {
     let platform = FakeKube::new(spec);
     assert!(platform.settle(&platform.operator()).await);
     platform
 }
 
 /// Runs until the cluster is steady, and some rounds more.
-async fn settle(platform: &FakeKube) {
+pub(crate) async fn settle(platform: &FakeKube) {
     let operator = platform.operator();
     assert!(platform.settle(&operator).await, "{}", platform.why());
     for _ in 0..3 {
@@ -53,7 +53,7 @@ async fn settle(platform: &FakeKube) {
     }
 }
 
-async fn rounds(platform: &FakeKube, count: usize) -> Option<Step> {
+pub(crate) async fn rounds(platform: &FakeKube, count: usize) -> Option<Step> {
     let operator = platform.operator();
     let mut last = None;
     for _ in 0..count {
@@ -79,8 +79,8 @@ async fn one_check_comes_before_all_servers_and_clients() {
     assert!(all_have(&platform, "agent:2"));
     assert_eq!((checks(&platform), jobs(&platform)), (1, 0));
     // Other changes need none.
-    let config = json!({"enable_debug": true});
-    platform.world().change("config", config);
+    let metadata = json!({"labels": {"team": "a"}});
+    platform.world().change("podMetadata", metadata);
     settle(&platform).await;
     assert_eq!(checks(&platform), 1);
 }
@@ -101,7 +101,7 @@ async fn no_server_changes_to_a_refused_image_and_everything_else_goes_on() {
     let expected = "True ImageRefused: the servers keep agent:1 and are not updated to bad: ErrImagePull: not found";
     assert!(said.starts_with(expected), "{said}");
     assert!(platform.world().condition("Available").starts_with("True"));
-    assert_eq!(checks(&platform), 1);
+    assert_eq!(checks(&platform), 2, "of the configuration and the image");
     // A server that dies comes back with the old image, and others are added.
     platform.world().terminate("demo-server-1", false);
     platform.world().change("servers", json!(5));

@@ -12,16 +12,20 @@ mod fake_kube;
 mod alarms;
 mod backup;
 mod cluster_secrets;
+mod config_check;
 mod consul_objects;
 mod data_copy;
+mod defaults;
 mod foreign_volumes;
 mod hibernation;
 mod image_check;
 mod perturbation;
 mod problems;
+mod ready;
 mod recovery;
 mod reload;
 mod resize;
+mod scaling;
 mod security;
 mod services;
 mod simulation;
@@ -54,6 +58,16 @@ fn ended(platform: &FakeKube, servers: usize, what: &str) {
 
 fn three() -> Value {
     json!({"servers": 3})
+}
+
+/// A steady cluster without the defaults of release 0.4.0.
+async fn formed_before_the_defaults(spec: Value) -> FakeKube {
+    let platform = FakeKube::new(spec);
+    let operator = platform.operator();
+    assert!(platform.settle(&operator).await, "{}", platform.why());
+    platform.world().forget_defaults();
+    assert!(platform.settle(&operator).await, "{}", platform.why());
+    platform
 }
 
 #[tokio::test]

@@ -220,8 +220,8 @@ async fn a_server_is_added_while_the_configuration_changes() {
         let platform = FakeKube::new(json!({"servers": 3, "clients": clients}));
         store_foreign(&platform, "statefulsets", "demo-client");
         settle(&platform).await;
-        let config = json!({"enable_debug": true});
-        platform.world().change("config", config);
+        let metadata = json!({"labels": {"team": "a"}});
+        platform.world().change("podMetadata", metadata);
         platform.world().change("servers", json!(5));
         let step = platform.round(&platform.operator()).await;
         let starts = matches!(step, Some(Step::StartServers(_)));

@@ -36,7 +36,7 @@ async fn a_new_log_level_reaches_every_agent_and_restarts_nobody() {
     let first = Step::Reload {
         agents: vec!["demo-server-2".to_owned()],
     };
-    assert_eq!(platform.round(&operator).await, Some(first));
+    run_until(&platform, "the first reload", |step| *step == first).await;
     let text = platform.world().condition("Reconciling");
     assert!(
         text.contains("the kubelet updates the mounted files"),
@@ -72,6 +72,8 @@ async fn any_other_setting_restarts_every_agent() {
 async fn a_refused_setting_is_reported_and_the_former_one_stays_in_use() {
     let (platform, operator) = steady(json!({"log_level": "DEBUG"})).await;
     let before = pods(&platform);
+    let policy = json!({"checkImage": false});
+    platform.world().change("updatePolicy", policy);
     platform
         .world()
         .change("config", json!({"log_level": BAD_LEVEL}));

@@ -86,7 +86,7 @@ async fn servers_restart_where_kubernetes_cannot_resize_them() {
         (Resizing::Unknown, after()),
         (Resizing::Pending("Infeasible"), after()),
         (Resizing::InPlace, fewer),
-        (Resizing::InPlace, Value::Null),
+        (Resizing::InPlace, json!({})),
     ] {
         let (platform, operator) = steady(3).await;
         let uids = pods(&platform);

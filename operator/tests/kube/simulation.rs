@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::fake_kube::{CUTS, Cut, FakeKube, Looked, PLACE, STALE_TURNS_MAX};
+use crate::fake_kube::{CUTS, Cut, FakeKube, Looked, PLACE, STALE_TURNS_MAX, TYPO};
 use operator::controller::Worker;
 use operator::plan::Step;
 use serde_json::json;
@@ -57,6 +57,10 @@ enum Fault {
     CallCut(Cut),
     /// `spec.hibernate` is set or removed. Not one of [`FAULTS`]: see [`Run::hibernations`].
     Hibernated,
+    /// Not in [`FAULTS`] either, like the next two: see [`Run::races`].
+    Typo,
+    OperatorAway,
+    ScaledDown,
     StaleLook,
     OperatorReplaced,
     SecondOperator,
@@ -90,6 +94,10 @@ struct Run {
     /// Decides when the cluster hibernates and wakes. Numbers of its own, so that the seeds that
     /// once failed still lead to the same faults. None for those seeds.
     hibernations: Option<Random>,
+    /// The same for a late kubelet, mistakes in the spec and an operator that is away.
+    races: Option<Random>,
+    /// Whether the agents' file may have been written without a check, because it was deleted or nothing was formed.
+    is_unchecked: bool,
     operators: [Worker; 2],
     /// Whether two operators take turns.
     rivals: bool,
@@ -106,7 +114,16 @@ impl Run {
         let mut random = Random(seed);
         let servers = random.pick(&[1, 3, 3, 3, 5]);
         let platform = FakeKube::new(json!({"servers": servers}));
+        let mut races = (!FOUND.contains(&seed)).then_some(Random(seed.rotate_left(32) ^ 1));
+        if let Some(random) = &mut races {
+            let mut world = platform.world();
+            world.kubelet_delay = random.pick(&[0, 2, 8]);
+            world.retry_join = random.below(3) > 0;
+            world.agents.has_stale_leaders = random.below(2) > 0;
+        }
         Run {
+            races,
+            is_unchecked: false,
             operators: [platform.operator(), platform.operator()],
             platform,
             random,
@@ -123,7 +140,12 @@ impl Run {
     async fn round(&mut self) -> Looked {
         let first = if self.rivals { self.random.below(2) } else { 0 };
         let (one, other) = (&self.operators[first], &self.operators[1 - first]);
+        let is_fresh = self.platform.world().sees_all();
         let looked = self.platform.round_beside(one, other).await;
+        self.check_config();
+        if is_fresh && looked == Looked::Step(Step::Steady) {
+            self.check_reached();
+        }
         self.looks += 1;
         let told = format!("  {}: {looked:?}", ["A", "B"][first]);
         if self.story.last() != Some(&told) {
@@ -133,6 +155,66 @@ impl Run {
             self.operators[first] = self.platform.operator();
         }
         looked
+    }
+
+    /// A mistake in the spec does not reach the agents' file.
+    fn check_config(&mut self) {
+        let world = self.platform.world();
+        let file = world.get("configmaps", "demo-config");
+        let file = file.and_then(|map| map["data"]["agent.json"].as_str());
+        let has_typo = file.is_some_and(|text| text.contains(TYPO));
+        assert!(!has_typo || self.is_unchecked, "the typo was published");
+        let set = world.get("statefulsets", "demo-server");
+        let is_formed = set.is_some_and(|set| !set.to_string().contains("\"-bootstrap\""))
+            && !world.cluster()["status"]["clusterID"].is_null();
+        self.is_unchecked |= !is_formed && !world.cluster()["spec"]["config"][TYPO].is_null();
+    }
+
+    /// Ready means that the spec is reached.
+    fn check_reached(&self) {
+        let world = self.platform.world();
+        let spec = &world.cluster()["spec"];
+        let is_server = |pod: &&serde_json::Value| {
+            pod["metadata"]["labels"]["consulcluster.dev/role"] == "server"
+        };
+        let pods: Vec<_> = world.list("pods").filter(is_server).collect();
+        assert_eq!(pods.len(), self.servers, "Ready with other pods");
+        let has_image = |pod: &&serde_json::Value| {
+            spec["image"].is_null() || pod["spec"]["containers"][0]["image"] == spec["image"]
+        };
+        assert!(pods.iter().all(has_image), "Ready with another image");
+        assert!(spec["config"][TYPO].is_null(), "Ready with a typo");
+    }
+
+    /// Sometimes what only the seeds with [`Run::races`] do.
+    fn race(&mut self) {
+        let Some(random) = &mut self.races else {
+            return;
+        };
+        let (fault, turns) = match random.below(6) {
+            0 => (Fault::Typo, 0),
+            1 => (Fault::OperatorAway, random.below(40)),
+            2 | 3 if self.servers > 1 => (Fault::ScaledDown, 0),
+            _ => return,
+        };
+        match fault {
+            Fault::Typo => {
+                self.change("config", json!({TYPO: "DEBUG"}));
+                self.is_unchecked |= self
+                    .platform
+                    .world()
+                    .get("configmaps", "demo-config")
+                    .is_none();
+                self.check_config();
+            }
+            Fault::ScaledDown => {
+                self.servers -= 2;
+                self.change("servers", json!(self.servers));
+            }
+            _ => (0..turns).for_each(|_| self.platform.world().turn()),
+        }
+        self.story.push(format!("{fault:?} {turns}"));
+        *self.faults.entry(fault).or_default() += 1;
     }
 
     fn strike(&mut self) {
@@ -209,7 +291,9 @@ impl Run {
             Fault::ScaledByHand | Fault::SetEdited | Fault::ObjectDeleted => {
                 return self.meddle(fault);
             }
-            Fault::Hibernated => return false,
+            Fault::Hibernated | Fault::Typo | Fault::OperatorAway | Fault::ScaledDown => {
+                return false;
+            }
         }
         true
     }
@@ -263,6 +347,7 @@ impl Run {
         let (plural, name) = self.random.pick(&around);
         let mut world = self.platform.world();
         if fault == Fault::ObjectDeleted {
+            self.is_unchecked |= plural == "configmaps";
             return world.remove(plural, name).is_some();
         }
         if world.get("statefulsets", "demo-server").is_none() {
@@ -280,6 +365,12 @@ impl Run {
     fn person(&mut self) {
         let mut world = self.platform.world();
         let text = world.condition("Stalled");
+        if text.contains("correct spec.config")
+            && !world.cluster()["spec"]["config"][TYPO].is_null()
+        {
+            self.story.push("a person corrects spec.config".into());
+            return world.change("config", json!({}));
+        }
         let code = text
             .split("\"token\":\"")
             .nth(1)
@@ -355,6 +446,7 @@ impl Run {
             }
             self.strike();
             self.hibernate_or_wake();
+            self.race();
         }
         self.calm().await;
         let status = self.platform.world().cluster()["status"].clone();

@@ -264,14 +264,21 @@ impl Agents {
     }
 }
 
+/// The silence of an agent whose certificate has expired.
+pub(super) const EXPIRED: &str =
+    "its certificate has expired, and it is restarted as soon as there is a valid one";
+
 /// The reason for an agent's silence as the status shows it, with the remedy if the operator's credentials are wrong.
 fn silence(reason: &str) -> String {
+    if reason.contains("certificate expired") {
+        return EXPIRED.to_owned();
+    }
+    // The current time would change the status in every reconcile.
+    let reason = reason.split(": verification time").next().unwrap_or(reason);
     let text: String = crate::problem::one_line(reason).chars().take(300).collect();
     let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
     let remedy = if has(&["CertificateRequired", "certificate required"]) {
         "the operator and the kubelet have no client certificate: remove verify_incoming from spec.config, and use ACLs"
-    } else if has(&["certificate expired"]) {
-        "once status.security shows new certificates, delete the pods so that they load them"
     } else if has(&["certificate", "ACL not found"]) {
         "the agent was started with a different Secret NAME-security: restore that Secret, or delete the pods one at a time so that they load the current one"
     } else {
@@ -416,10 +423,6 @@ mod tests {
                 "remote error: tls: certificate required",
                 Some("remove verify_incoming"),
             ),
-            (
-                "invalid peer certificate: certificate expired",
-                Some("shows new certificates"),
-            ),
             ("403 (ACL not found)", other_secret),
             ("403 (Permission denied)", None),
             ("Connection refused (os error 111)", None),
@@ -432,6 +435,13 @@ mod tests {
                 "{text}"
             );
         }
+        let at = |time: u32, what: &str| {
+            silence(&format!(
+                "invalid peer certificate: certificate {what}: verification time {time} (UNIX)"
+            ))
+        };
+        assert_eq!(at(1, "expired"), EXPIRED);
+        assert_eq!(at(1, "not valid yet"), at(2, "not valid yet"));
         assert_eq!(silence("two\n  lines"), "two lines");
         assert_eq!(silence(&"é".repeat(400)), "é".repeat(300));
     }

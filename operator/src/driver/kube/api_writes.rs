@@ -304,7 +304,10 @@ impl Kube {
         cluster.status = Some(status);
         let (api, params) = (self.api::<ConsulCluster>(), post_params());
         // Later steps rely on what the API server stored, not on what was sent.
-        self.cluster = api.replace_status(&self.name, &params, &cluster).await?;
+        let stored = api.replace_status(&self.name, &params, &cluster).await?;
+        // The spec has not changed, or the write would have failed. That in memory has its defaults.
+        self.cluster.metadata.resource_version = stored.metadata.resource_version;
+        self.cluster.status = stored.status;
         self.stored = self.cluster.status.clone();
         Ok(())
     }

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::PropagationPolicy;
 use uuid::Uuid;
 
-use super::agents::Target;
+use super::agents::{EXPIRED, Target};
 use super::objects::{self, Kind, replica_count};
 use super::{Error, Kube, names, observe, ownership, pod_status};
 use crate::crd::{BootstrapRecord, Phase};
@@ -41,6 +41,7 @@ impl Kube {
                 self.restart_first(server, *leave).await
             }
             Step::CheckImage { image } => self.start_image_check(image).await,
+            Step::CheckConfig { image } => self.start_config_check(image).await,
             Step::StartCopy { from: _ } => self.start_copy().await,
             Step::ReplaceServer { server } => self.replace(server).await,
             Step::StopUnformed { server: _ } => self.stop_unformed().await,
@@ -314,9 +315,43 @@ impl Kube {
         let Some(pod) = self.pod(number).filter(stays) else {
             return Ok(());
         };
+        let has_expired = self
+            .objects
+            .silences
+            .get(server)
+            .is_some_and(|why| why == EXPIRED);
+        if has_expired {
+            self.restart_expired_daemons().await?;
+        }
+        // The budget would wait for pods that only become ready when they can reach this one.
+        let mut pods = self.objects.server_pods(&self.name);
+        let is_unreachable = (has_expired || self.objects.balancers.has_lost(number, pod))
+            && pods.any(|(_, other)| !pod_status::is_ready(other));
         // The disruption budget does not allow the eviction of a pod that is not ready.
         let down = pod_status::agent_address(pod).is_none() || !pod_status::is_ready(pod);
-        self.remove_pod(pod, down).await
+        self.remove_pod(pod, down || is_unreachable).await
+    }
+
+    /// Deletes the pods of the DaemonSet whose certificate has expired. Theirs is as old as that of the servers.
+    async fn restart_expired_daemons(&self) -> Result<(), Error> {
+        let pods = self.daemon_pods().await?;
+        let targets = self.daemons(&pods);
+        let (_, silences) = self
+            .shared
+            .agents
+            .ask_all_with_silences(&targets, None)
+            .await;
+        for target in &targets {
+            let has_expired = silences.get(&target.node).is_some_and(|why| why == EXPIRED);
+            let pod = pods
+                .iter()
+                .find(|pod| pod.metadata.name.as_ref() == Some(&target.pod));
+            if let Some(pod) = pod.filter(|pod| has_expired && stays(pod)) {
+                let (uid, policy) = (pod.metadata.uid.as_ref(), PropagationPolicy::Background);
+                self.delete(Kind::Pod, &target.pod, uid, policy).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the StatefulSet and its pods, because no cluster was formed. Volumes remain.
@@ -386,8 +421,8 @@ impl Kube {
         }
     }
 
-    /// Lets the server leave and removes its pod in the same step. Otherwise the kubelet would
-    /// restart it as a learner. A StatefulSet only removes the highest ordinal.
+    /// Lets the server leave and removes its pod in the same step. The agent lingers until then: the kubelet
+    /// would restart one that exits, and it would vote again. A StatefulSet only removes the highest ordinal.
     async fn remove(&mut self, server: &str) -> Result<(), Error> {
         let number = self.number(server)?;
         let replicas = self.objects.servers.as_ref().map_or(0, replica_count);
@@ -400,8 +435,17 @@ impl Kube {
             self.check_leadership()?;
             self.shared
                 .agents
-                .tell(&target, Method::PUT, "/v1/agent/leave")
+                .tell(&target, Method::PUT, "/v1/agent/leave?linger")
                 .await?;
+            // The leave has changed the status of the StatefulSet, which is no reason for a conflict.
+            let now = self
+                .api::<StatefulSet>()
+                .get(&names::server(&self.name))
+                .await?;
+            let spec_of = |set: &StatefulSet| (set.metadata.uid.clone(), set.metadata.generation);
+            if self.objects.servers.as_ref().map(spec_of) == Some(spec_of(&now)) {
+                self.objects.servers = Some(now);
+            }
         }
         self.apply_servers(number).await
     }

@@ -45,6 +45,8 @@ pub struct SupportState {
     /// Whether the servers are stopped by `spec.hibernate`, or are starting again after it.
     hibernated: bool,
     balancers: Balancers,
+    /// Whether a changed configuration is held back.
+    has_unchecked: bool,
 }
 
 /// An existing supporting object.
@@ -87,6 +89,7 @@ impl Kube {
             volumes: self.objects.volume_sizes(&self.name),
             hibernated: observed.hibernation.is_some(),
             balancers: self.objects.balancers.clone(),
+            has_unchecked: self.unchecked.is_some(),
         }
     }
 
@@ -126,6 +129,7 @@ impl Kube {
         let mut all = objects::base(&self.cluster, wanted.evictable);
         all.extend(wanted.balancers.objects(&self.cluster));
         for mut object in all {
+            self.add_unchecked(&mut object);
             let found = find(object.kind, object.name());
             if let (Some(found), true) = (found, wanted.hibernated) {
                 objects::keep_config(&mut object, &found.value);
@@ -206,7 +210,11 @@ impl Kube {
             let order = [names::RECOVERY, names::CLONE, names::MOVED]
                 .iter()
                 .any(has);
-            if holds(&live.value, &object.value) && !(order && whole) {
+            let mut keys = live.value["data"].as_object().into_iter().flatten();
+            let has_former = keys.any(|(key, _)| {
+                key.starts_with(names::UNCHECKED) && object.value["data"][key].is_null()
+            });
+            if holds(&live.value, &object.value) && !(order && whole) && !has_former {
                 return Ok(());
             }
         }

@@ -258,6 +258,7 @@ pub(crate) fn step(step: &Step, observed: &Observed) -> Option<ClusterEvent> {
         Step::ForgetServer { .. } => "ForgetServer",
         Step::RemoveGhost { .. } => "RemoveGhost",
         Step::CheckImage { .. } => "CheckImage",
+        Step::CheckConfig { .. } => "CheckConfig",
         Step::ReplaceServer { .. } => "ReplaceServer",
         Step::Resize { .. } => "Resize",
         Step::Reload { .. } => "Reload",

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use k8s_openapi::api::core::v1::{ConfigMap, LoadBalancerIngress, PodSpec, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, LoadBalancerIngress, Pod, PodSpec, Service};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use serde_json::{Value, json};
@@ -161,6 +161,12 @@ impl Balancers {
         self.data.extend(former.map(|uid| (key, uid)));
     }
 
+    /// Whether the pod of this server advertises an address that its load balancer no longer has.
+    pub(super) fn has_lost(&self, ordinal: usize, pod: &Pod) -> bool {
+        let former = self.data.get(&former_pod_key(ordinal));
+        former.is_some() && former == pod.metadata.uid.as_ref()
+    }
+
     /// The objects to apply.
     pub(super) fn objects(&self, cluster: &ConsulCluster) -> Vec<Object> {
         let access = cluster.spec.external_access.as_ref();
@@ -226,8 +232,7 @@ impl Kube {
             let Some(slot) = self.desired.server_slots.get(ordinal) else {
                 continue;
             };
-            let former = balancers.data.get(&former_pod_key(ordinal));
-            if former.is_some() && former == pod.metadata.uid.as_ref() {
+            if balancers.has_lost(ordinal, pod) {
                 addresses.lost.push(slot.name.clone());
                 let process = observed.servers.get_mut(&slot.name);
                 if let Some(Process::Running(running)) = process.map(|agent| &mut agent.process) {

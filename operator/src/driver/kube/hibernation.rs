@@ -92,6 +92,7 @@ impl Kube {
     pub(super) async fn config(&self) -> Result<Object, Error> {
         let mut config = objects::config(&self.cluster);
         if self.objects.hibernation().is_none() {
+            self.add_unchecked(&mut config);
             return Ok(config);
         }
         let live = self.dynamic(config.kind).get_opt(config.name()).await?;

@@ -19,7 +19,7 @@ use serde::Deserialize;
 use super::objects::{self, Kind, Object, replica_count};
 use super::{Error, Kube, names, observe, pod_status};
 use crate::backup::job_status;
-use crate::observe::{Answers, BootstrapState, ImageCheck, ImageCheckState};
+use crate::observe::{Answers, BootstrapState, CheckSubject, ImageCheck, ImageCheckState};
 
 /// Time after which a Job without a pod gets none, for example because of a quota.
 const POD_SECONDS_MAX: f64 = 10.0;
@@ -36,7 +36,7 @@ const HINT: &str = "\nRun 'agent ";
 
 /// What the Job of a check and its pod say.
 #[derive(Debug, Clone, PartialEq)]
-enum CheckResult {
+pub(super) enum CheckResult {
     /// There is no Job, or one that ended without a result.
     Absent,
     /// There is no result yet.
@@ -147,10 +147,9 @@ fn mismatch(understood: &Formats, answers: &BTreeMap<String, Answers>) -> Option
 }
 
 impl Kube {
-    /// The image in the spec and the one that servers are started with, if they differ. A cluster
-    /// that is being formed has no servers to protect, and a hibernated one wakes with the image that
-    /// it had.
-    fn image_change(&self) -> Option<(&str, &str)> {
+    /// The image that servers are started with, if changes are checked first. A cluster that is being
+    /// formed has no servers to protect, and a hibernated one wakes with what it had.
+    pub(super) fn protected_image(&self) -> Option<&str> {
         let set = self.objects.servers.as_ref()?;
         let is_formed = matches!(
             observe::bootstrap_state(&self.cluster),
@@ -160,14 +159,16 @@ impl Kube {
         if !is_formed || hibernates || pod_status::has_bootstrap_template(set) {
             return None;
         }
-        let wanted = self.cluster.spec.image.as_deref()?;
-        let current = pod_status::template_image(set)?;
-        (wanted != current).then_some((wanted, current))
+        pod_status::template_image(set)
+    }
+
+    pub(super) fn skips_checks(&self) -> bool {
+        self.cluster.spec.update_policy.check_image == Some(false)
     }
 
     /// Whether a server runs well with this image and everything else that the spec asks for. That
     /// is so when a change is taken back before it has reached all servers.
-    fn is_in_use(&self, image: &str) -> bool {
+    pub(super) fn is_in_use(&self, image: &str) -> bool {
         let live = self.objects.servers.as_ref();
         let (_, revision) = objects::servers(&self.cluster, image, 0, live);
         let mut servers = self.objects.server_pods(&self.name);
@@ -176,19 +177,26 @@ impl Kube {
         })
     }
 
-    /// The state of the check of the image in the spec. None if the servers may have the image.
-    pub(super) async fn observe_image(
-        &self,
+    /// The state of the check of the configuration, or else of the image in the spec. None if the servers
+    /// may have the image.
+    pub(super) async fn observe_checks(
+        &mut self,
         answers: &BTreeMap<String, Answers>,
     ) -> Result<Option<ImageCheck>, Error> {
-        let Some((image, current)) = self.image_change() else {
+        if let Some(check) = self.observe_config(answers).await? {
+            return Ok(Some(check));
+        }
+        let (Some(image), Some(current)) = (&self.cluster.spec.image, self.protected_image())
+        else {
             return Ok(None);
         };
-        let is_off = self.cluster.spec.update_policy.check_image == Some(false);
-        if is_off || self.is_in_use(image) {
+        let (image, current) = (image.clone(), current.to_owned());
+        if image == current || self.skips_checks() || self.is_in_use(&image) {
             return Ok(None);
         }
-        let state = match self.check_result(image).await? {
+        let job = objects::image_check(&self.cluster, &image);
+        self.objects.wanted_checks.push(job.name().to_owned());
+        let state = match self.check_result(&job).await? {
             CheckResult::Absent => ImageCheckState::Due,
             CheckResult::Open => ImageCheckState::Running,
             CheckResult::Refused(why) => ImageCheckState::Refused(why),
@@ -202,14 +210,14 @@ impl Kube {
             }
         };
         Ok(Some(ImageCheck {
-            image: image.to_owned(),
-            current: current.to_owned(),
+            image,
+            current,
             state,
+            subject: CheckSubject::Image,
         }))
     }
 
-    async fn check_result(&self, image: &str) -> Result<CheckResult, Error> {
-        let job = objects::image_check(&self.cluster, image);
+    pub(super) async fn check_result(&self, job: &Object) -> Result<CheckResult, Error> {
         let now = Timestamp::now();
         let mut pods = self.objects.checks.iter();
         let pod = pods.find(|pod| job_of(pod).is_some_and(|owner| owner.name == job.name()));
@@ -226,21 +234,26 @@ impl Kube {
         }
     }
 
-    /// Creates the Job that checks an image. One that ended without a result is deleted first.
+    /// Creates the Job that checks an image. Where there can be none, the servers get it without a check.
     pub(super) async fn start_image_check(&self, image: &str) -> Result<(), Error> {
         let job = objects::image_check(&self.cluster, image);
-        match self.create(&job).await {
-            Ok(true) => return Ok(()),
-            Ok(false) => {}
+        match self.start_check(&job).await {
             Err(Error::Impossible(problem)) => {
                 tracing::warn!(cluster = self.name, image, %problem, "image not checked");
                 let live = self.objects.servers.as_ref();
                 let replicas = live.map_or(0, replica_count);
                 let (set, _) = objects::servers(&self.cluster, image, replicas, live);
                 let live = live.map(|live| &live.metadata);
-                return self.apply_workload(&set, live).await;
+                self.apply_workload(&set, live).await
             }
-            Err(error) => return Err(error),
+            other => other,
+        }
+    }
+
+    /// Creates the Job of a check. One that ended without a result is deleted first.
+    pub(super) async fn start_check(&self, job: &Object) -> Result<(), Error> {
+        if self.create(job).await? {
+            return Ok(());
         }
         match self.api::<Job>().get_opt(job.name()).await? {
             Some(found) if job_status::is_finished(&found) => {
@@ -259,15 +272,9 @@ impl Kube {
     /// # Errors
     /// The API server's, if it may pass. Kubernetes deletes the Jobs after a while in any case.
     pub(super) async fn end_image_checks(&self) -> Result<(), Error> {
-        if self.objects.checks.is_empty() {
-            return Ok(());
-        }
-        let change = self.image_change();
-        let wanted = change.map(|(image, _)| objects::image_check(&self.cluster, image));
-        let wanted = wanted.as_ref().map(Object::name);
         let jobs = self.objects.checks.iter().filter_map(job_of);
         let jobs: Vec<_> = jobs
-            .filter(|job| Some(job.name.as_str()) != wanted)
+            .filter(|job| !self.objects.wanted_checks.contains(&job.name))
             .collect();
         for job in jobs {
             let propagation = PropagationPolicy::Background;

@@ -20,11 +20,14 @@ use serde_json::{Value, json};
 pub(super) use client_data::has_other_claims;
 pub(super) use data_copy::data_copy;
 pub(super) use external_access::{Pools, addresses, advertising, server_service};
-pub(super) use image_check::image_check;
+pub(super) use image_check::{config_check, image_check};
 pub(super) use secrets::{agent_secrets, cluster_secrets};
-pub(super) use support::{base, config, first_claim, keep_config, permit, unwanted};
+pub(super) use support::{
+    add_unchecked_config, base, config, first_claim, keep_config, permit, published_config,
+    unwanted,
+};
 pub(super) use workloads::{
-    client_daemon, client_set, first_server, replica_count, resizable, servers,
+    client_daemon, client_set, extra_args, first_server, replica_count, resizable, servers,
 };
 
 use super::names;

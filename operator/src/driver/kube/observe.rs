@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::Timestamp;
 
+use super::agents::EXPIRED;
 use super::external_access::Balancers;
 use super::objects::replica_count;
 use super::{names, pod_status, resize};
@@ -45,6 +46,10 @@ pub(super) struct KubeObjects {
     /// Check of the image in the spec. None if the servers may have that image, and until they are
     /// back from a hibernation.
     pub image_check: Option<ImageCheck>,
+    /// Names of the Jobs of checks whose result counts.
+    pub wanted_checks: Vec<String>,
+    /// The DaemonSet of client agents, if the spec asks for one.
+    pub daemon_set: Option<DaemonSet>,
     /// Pods that copy the data of another cluster.
     pub copies: Vec<Pod>,
     /// State of that copy.
@@ -168,6 +173,12 @@ impl KubeObjects {
             copy: self.copy.clone(),
             ..Observed::default()
         };
+        let security = cluster.status.as_ref().and_then(|s| s.security.as_ref());
+        let valid_until = security.and_then(|security| security.certificates_end.as_ref());
+        if valid_until.is_some_and(|end| end.0 > now) {
+            let expired = self.silences.iter().filter(|(_, why)| *why == EXPIRED);
+            observed.expired = expired.map(|(node, _)| node.clone()).collect();
+        }
         let server_set = names::server(own);
         for (number, slot) in desired.server_slots.iter().enumerate() {
             let pod = self.pod(&server_set, number);

@@ -84,6 +84,15 @@ pub(super) fn ended_at(pod: &Pod) -> Option<Timestamp> {
     ended.finished_at.as_ref().map(|at| at.0)
 }
 
+/// When the agent was killed for its memory, if that is how it last ended.
+pub(super) fn out_of_memory_at(pod: &Pod) -> Option<Timestamp> {
+    let status = agent_container(pod)?;
+    let mut states = [&status.state, &status.last_state].into_iter().flatten();
+    let ended = states.find_map(|state| state.terminated.as_ref())?;
+    let at = ended.finished_at.as_ref()?.0;
+    (ended.reason.as_deref() == Some("OOMKilled")).then_some(at)
+}
+
 /// Address of the agent, if its container is running.
 pub(super) fn agent_address(pod: &Pod) -> Option<&str> {
     agent_container(pod)?.state.as_ref()?.running.as_ref()?;
@@ -181,7 +190,9 @@ fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
         && spec.readiness_gates.as_ref().is_none_or(Vec::is_empty);
     // The time of deletion is the end of the grace period.
     let deleted = pod.metadata.deletion_timestamp.as_ref();
-    let never_ends = deleted.is_some_and(is_long_ago) && agent_address(pod).is_some();
+    // A kubelet gives a deleted pod a final phase, also one whose container was not running.
+    let has_ended = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+    let never_ends = deleted.is_some_and(is_long_ago) && !has_ended;
     let node = spec
         .node_name
         .as_ref()

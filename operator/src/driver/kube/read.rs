@@ -48,22 +48,24 @@ pub(crate) async fn pod_refusal(
 }
 
 impl Kube {
-    /// The problem of a DaemonSet that cannot create all of its pods.
-    pub(super) async fn daemon_refusal(&self) -> Result<Option<Problem>, Error> {
+    /// The DaemonSet of client agents, if the spec asks for one.
+    async fn daemon_set(&self) -> Result<Option<DaemonSet>, Error> {
         if !self.cluster.spec.client_daemon_set {
             return Ok(None);
         }
         let name = names::client_agent(&self.name);
-        let set = match self
-            .api::<DaemonSet>()
-            .get_opt(&name)
-            .await
-            .map_err(Error::from)
-        {
+        let found = self.api::<DaemonSet>().get_opt(&name).await;
+        match found.map_err(Error::from) {
             // Reported where the DaemonSet is applied.
-            Err(error) if error.refusal().is_some() => None,
-            other => other?,
-        };
+            Err(error) if error.refusal().is_some() => Ok(None),
+            other => other,
+        }
+    }
+
+    /// Reads the DaemonSet, after it was applied. Returns the problem of one that cannot create all of its pods.
+    pub(super) async fn daemon_refusal(&mut self) -> Result<Option<Problem>, Error> {
+        self.objects.daemon_set = self.daemon_set().await?;
+        let (set, name) = (&self.objects.daemon_set, names::client_agent(&self.name));
         let Some((set, status)) = set
             .as_ref()
             .and_then(|set| Some((set, set.status.as_ref()?)))

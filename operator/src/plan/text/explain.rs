@@ -64,8 +64,11 @@ pub fn explain(step: &Step) -> &'static str {
         Step::CheckImage { .. } => {
             "no server is stopped for an image that cannot be pulled, rejects the configuration, or does not support the data format"
         }
+        Step::CheckConfig { .. } => {
+            "every agent reads the same file, so none could restart if it had a mistake"
+        }
         Step::ReplaceServer { .. } => {
-            "it has an outdated configuration, and the others form a quorum of caught-up voters"
+            "it has an outdated configuration, and the others form a quorum of caught-up voters or cannot reach it"
         }
         Step::Resize { .. } => {
             "only its resources differ from the spec, and the pod may be resizable in place"
@@ -119,6 +122,10 @@ fn wait(waiting: &Waiting) -> &'static str {
         }
         Waiting::Death(_) => "only failed members can be forced to leave",
         Waiting::Start { .. } | Waiting::Member(_) => "a client is ready once it is a member",
+        Waiting::ConfigCheck => "no agent gets a configuration before its check has passed",
+        Waiting::Security | Waiting::NodeAgents(_) => {
+            "the servers match the spec, but it asks for more"
+        }
         Waiting::ImageCheck(_) => "the servers keep running their current image meanwhile",
         Waiting::Resize { .. } => {
             "servers are resized one at a time, and restart if that takes too long"

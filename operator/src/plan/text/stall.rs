@@ -32,10 +32,10 @@ impl Stall {
             Stall::StartFails { .. } => "StartFails",
             Stall::Stuck { .. } => "Stuck",
             Stall::NodeLost { .. } => "NodeLost",
-            Stall::Overdue { .. } => "Overdue",
+            Stall::Overdue { .. } | Stall::WithoutEffect { .. } => "Overdue",
             Stall::ImageRefused { .. } => "ImageRefused",
             Stall::CopyFailed { .. } => "CopyFailed",
-            Stall::Refused { .. } => "Refused",
+            Stall::Refused { .. } | Stall::ConfigRefused { .. } => "Refused",
         }
     }
 
@@ -202,6 +202,14 @@ impl Display for Cause<'_> {
             } => write!(
                 f,
                 "the servers keep {current} and are not updated to {image}: {error}; correct spec.image, or set it back to {current}"
+            ),
+            Stall::ConfigRefused { error } => write!(
+                f,
+                "the agents keep their configuration, because the new one failed its check: {error}; correct spec.config or spec.extraArgs"
+            ),
+            Stall::WithoutEffect { step, minutes } => write!(
+                f,
+                "for more than {minutes} min, this step has had no effect: {step}; read the logs of the agents, and check that they reach each other on ports 8300 and 8301"
             ),
             Stall::CopyFailed { from, error } => write!(
                 f,

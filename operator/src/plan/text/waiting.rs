@@ -51,7 +51,10 @@ impl Waiting {
             | Waiting::PausedBefore(_)
             | Waiting::Backup(_)
             | Waiting::Copy { .. }
-            | Waiting::ImageCheck(_) => "see kubectl consulcluster status",
+            | Waiting::ImageCheck(_)
+            | Waiting::ConfigCheck => "see kubectl consulcluster status",
+            Waiting::Security => "see status.security.message",
+            Waiting::NodeAgents(_) => "inspect the pods of the DaemonSet with kubectl describe pod",
         }
     }
 }
@@ -92,6 +95,11 @@ impl Display for Waiting {
             Waiting::ImageCheck(image) => {
                 write!(f, "the image {image} is not checked yet")
             }
+            Waiting::ConfigCheck => f.write_str("the new configuration is not checked yet"),
+            Waiting::Security => {
+                f.write_str("gossip encryption, TLS and ACLs do not match the spec yet")
+            }
+            Waiting::NodeAgents(what) => f.write_str(what),
             Waiting::Resize { server, reason } => {
                 write!(f, "{server} is not resized yet: {reason}")
             }
@@ -138,11 +146,11 @@ impl Display for Unsafe {
             Unsafe::TooSoon {
                 server,
                 other,
-                uptime_seconds,
+                uptime_seconds: _,
                 needed_seconds,
             } => write!(
                 f,
-                "{server} cannot be stopped before {other} has been running for {needed_seconds} s, now {uptime_seconds} s"
+                "{server} cannot be stopped before {other} has been running for {needed_seconds} s"
             ),
         }
     }

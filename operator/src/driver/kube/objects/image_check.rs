@@ -1,4 +1,4 @@
-//! The Job that checks another image. Its pod is that of a server, with a command that validates the
+//! The Job that checks another image or configuration. Its pod is that of a server, with a command that validates the
 //! configuration instead of starting the agent. So it fails for the reasons for which a server would.
 
 use serde_json::{Value, json};
@@ -48,7 +48,22 @@ const CONTAINER_ORDER: [&str; 7] = [
 /// The Job for an image. Its name stands for the image, the configuration and everything else that
 /// the pod gets, so its result is never taken for that of another one.
 pub(crate) fn image_check(cluster: &ConsulCluster, image: &str) -> Object {
-    let template = template(cluster, image);
+    job(cluster, template(cluster, image))
+}
+
+/// The Job for a configuration that is not in the agents' file yet.
+pub(crate) fn config_check(cluster: &ConsulCluster, image: &str) -> Object {
+    let mut template = template(cluster, image);
+    let volumes = template["spec"]["volumes"].as_array_mut();
+    let mut volumes = volumes.into_iter().flatten();
+    if let Some(volume) = volumes.find(|volume| volume["name"] == "config") {
+        let file = json!({"key": support::unchecked_key(cluster), "path": support::CONFIG_FILE});
+        volume["configMap"]["items"] = json!([file]);
+    }
+    job(cluster, template)
+}
+
+fn job(cluster: &ConsulCluster, template: Value) -> Object {
     let hash = crate::plan::hash(&format!("{template}\n{}", support::config_text(cluster)));
     let kind = Kind::Job;
     let mut value = kind.object(cluster, &names::image_check(own_name(cluster), &hash));

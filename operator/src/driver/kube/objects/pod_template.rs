@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use super::revision::Revision;
 use super::support::{self, permit_of};
 use super::{client_data, external_access, names, own_name};
-use crate::crd::ConsulCluster;
+use crate::crd::{ConsulCluster, KubernetesObject};
+use crate::driver::kube::defaults;
 use crate::pods::{self, Pod, PodKind};
 use crate::security;
 use crate::security::agent_files::{self, HTTPS_PORT};
@@ -14,6 +15,10 @@ use crate::security::agent_files::{self, HTTPS_PORT};
 pub(super) const DATA: &str = "/consul/data";
 /// Mount path of the configuration.
 const CONFIG: &str = "/consul/config";
+
+/// How long a server still accepts connections after its pod was deleted. kube-proxy updates its rules at most once a
+/// second. Not a `preStop` hook, which can only sleep since Kubernetes 1.30.
+const SHUTDOWN_DELAY: &str = "2s";
 
 /// What the pods of a template run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +105,16 @@ pub(super) fn unnamed(cluster: &ConsulCluster, image: &str, what: PodRole) -> Va
     let mut template = pods::template(cluster, pod);
     client_data::add_to_template(&mut template, cluster, what);
     external_access::add_to_template(&mut template, cluster, what);
+    if what.is_server() && defaults::are_noted(&cluster.metadata) {
+        template["metadata"]["annotations"][names::DEFAULTS] = json!(defaults::RELEASE);
+        let is_set =
+            |one: &KubernetesObject| one.get("name") == Some(&json!(names::SHUTDOWN_DELAY));
+        // No Service leads to the first server.
+        if what == PodRole::Servers && !cluster.spec.env.iter().any(is_set) {
+            let delay = json!({"name": names::SHUTDOWN_DELAY, "value": SHUTDOWN_DELAY});
+            push(&mut template["spec"]["containers"][0]["env"], delay);
+        }
+    }
     template
 }
 
@@ -256,7 +271,11 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
     args.extend(agent_files::arguments(cluster));
     args.extend(agent_files::federation_arguments(cluster, what.is_server()));
     args.extend(agent_files::mesh_argument(cluster));
-    // Kubernetes would expand `$(`.
-    args.extend(spec.extra_args.iter().map(|arg| arg.replace("$(", "$$(")));
+    args.extend(spec.extra_args.iter().map(|arg| escaped(arg)));
     args
+}
+
+/// Kubernetes would expand `$(`.
+pub(super) fn escaped(argument: &str) -> String {
+    argument.replace("$(", "$$(")
 }

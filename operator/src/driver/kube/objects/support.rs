@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::{Map, Value, json};
 
 use super::pod_template::push;
@@ -14,7 +15,7 @@ use crate::security;
 use crate::security::agent_files::HTTPS_PORT;
 
 /// Key of the agents' configuration file in their ConfigMap.
-const CONFIG_FILE: &str = "agent.json";
+pub(super) const CONFIG_FILE: &str = "agent.json";
 
 /// All supporting objects. `evictable` is the number of servers that a node drain may evict at a
 /// time.
@@ -83,6 +84,27 @@ pub(crate) fn config(cluster: &ConsulCluster) -> Object {
         value["data"][names::LIVE_SETTINGS_FILE] = json!(meta.to_string());
     }
     Object { kind, value }
+}
+
+/// The `spec.config` that the ConfigMap was made from. None if somebody has damaged it.
+pub(crate) fn published_config(map: &ConfigMap) -> Option<Map<String, Value>> {
+    let text = map.data.as_ref()?.get(CONFIG_FILE)?;
+    let mut config: Map<String, Value> = serde_json::from_str(text).ok()?;
+    config.retain(|key, _| key != "domain");
+    Some(config)
+}
+
+/// Key of the configuration file while it is checked. It stands for the content, so a check never reads a former one.
+pub(super) fn unchecked_key(cluster: &ConsulCluster) -> String {
+    let hash = crate::plan::hash(&config_text(cluster));
+    format!("{}{hash}", names::UNCHECKED)
+}
+
+/// Adds the configuration file of `unchecked` to the agents' ConfigMap. Other objects do not change.
+pub(crate) fn add_unchecked_config(object: &mut Object, unchecked: &ConsulCluster) {
+    if object.kind == Kind::ConfigMap && object.name() == names::config(own_name(unchecked)) {
+        object.value["data"][unchecked_key(unchecked)] = json!(config_text(unchecked));
+    }
 }
 
 /// Keeps the configuration files of the live ConfigMap. Other objects do not change.

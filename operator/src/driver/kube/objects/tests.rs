@@ -508,7 +508,7 @@ fn a_new_operator_keeps_the_label_of_release_0_1_0_until_a_restart_is_needed() {
     }
     let (changed, label) = over(&live, "{raft_trailing_logs: 5000}");
     assert_ne!(label, FORMER);
-    assert!(changed.value["metadata"]["annotations"].is_null());
+    assert!(changed.value["metadata"]["annotations"][names::FORMER_REVISION].is_null());
     // Somebody keeps the annotation.
     let mut kept = changed;
     kept.value["metadata"]["annotations"] = live.value["metadata"]["annotations"].clone();

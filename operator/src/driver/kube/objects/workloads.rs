@@ -3,10 +3,11 @@
 use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
 use serde_json::{Value, json};
 
-use super::pod_template::{PodRole, template};
+use super::pod_template::{PodRole, escaped, template};
 use super::revision::Live;
 use super::{Kind, Object, client_data, names, own_name};
 use crate::crd::{ConsulCluster, Retention, Storage};
+use crate::driver::kube::pod_status;
 
 /// The StatefulSet that forms the cluster: one server with `-bootstrap`. Only created, never
 /// applied.
@@ -50,7 +51,29 @@ pub(crate) fn servers(
     if cluster.spec.resources.is_some() {
         revision.note_resizable(&mut object.value, &label, live);
     }
+    note_extra_args(&mut object.value, &cluster.spec.extra_args);
     (object, label)
+}
+
+/// Notes their position, and not the arguments themselves, which may be secret.
+fn note_extra_args(set: &mut Value, extra: &[String]) {
+    let extra: Vec<_> = extra.iter().map(|arg| json!(escaped(arg))).collect();
+    let all = set["spec"]["template"]["spec"]["containers"][0]["args"].as_array();
+    let all = all.map(Vec::as_slice).unwrap_or_default();
+    let start = (0..all.len()).find(|start| all[*start..].starts_with(&extra));
+    let start = start.unwrap_or_default();
+    let range = format!("{start}..{}", start + extra.len());
+    set["metadata"]["annotations"][names::EXTRA_ARGS] = json!(range);
+}
+
+/// The `spec.extraArgs` that the template was made from. None if an older operator has made it.
+pub(crate) fn extra_args(set: &StatefulSet) -> Option<Vec<String>> {
+    let range = set.metadata.annotations.as_ref()?.get(names::EXTRA_ARGS)?;
+    let (start, end) = range.split_once("..")?;
+    let agent = pod_status::agent_spec(set.spec.as_ref()?.template.spec.as_ref())?;
+    let range = start.parse::<usize>().ok()?..end.parse().ok()?;
+    let extra = agent.args.as_ref()?.get(range)?;
+    Some(extra.iter().map(|arg| arg.replace("$$(", "$(")).collect())
 }
 
 /// Labels of pods that have the configuration of this StatefulSet, apart from the agent's resources.

@@ -1,0 +1,58 @@
+//! Risks that the pods of a cluster show, as Warning Events. Pure.
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+
+use super::events::ClusterEvent;
+use super::{Kube, defaults, names, pod_status};
+
+/// How long a kill for memory is reported. Kubernetes keeps Events as long.
+const OUT_OF_MEMORY_AGE_MAX: SignedDuration = SignedDuration::from_hours(1);
+
+impl Kube {
+    /// All warnings.
+    pub fn pod_warnings(&self, now: Timestamp) -> Vec<ClusterEvent> {
+        let kills = self.out_of_memory(now).map(|note| ("OutOfMemory", note));
+        let starves = self.best_effort().map(|note| ("BestEffort", note));
+        let former = self.former_defaults().map(|note| ("FormerDefaults", note));
+        let event = |(reason, note): (&'static str, String)| ClusterEvent {
+            reason,
+            note,
+            warning: true,
+        };
+        kills.chain(starves).chain(former).map(event).collect()
+    }
+
+    /// A sentence for each agent that was killed for its memory lately.
+    pub(super) fn out_of_memory(&self, now: Timestamp) -> impl Iterator<Item = String> {
+        self.objects.pods.iter().filter_map(move |pod| {
+            let at = pod_status::out_of_memory_at(pod)?;
+            let name = pod.name_any();
+            let field = match names::number(&names::server(&self.name), &name) {
+                Some(_) => "resources",
+                None => "clientPods.resources",
+            };
+            (now.duration_since(at) < OUT_OF_MEMORY_AGE_MAX).then(|| {
+                format!("{name} ran out of memory at {at}: raise the memory in spec.{field}")
+            })
+        })
+    }
+
+    fn best_effort(&self) -> Option<String> {
+        let class = |pod: &Pod| pod.status.as_ref()?.qos_class.clone();
+        let mut servers = self.objects.server_pods(&self.name);
+        servers.find(|(_, pod)| class(pod).as_deref() == Some("BestEffort"))?;
+        Some("the servers request no CPU or memory, so writes can fail beside busy pods: set spec.resources.requests, such as cpu: 100m and memory: 128Mi".to_owned())
+    }
+
+    fn former_defaults(&self) -> Option<String> {
+        let (name, namespace) = (&self.name, &self.namespace);
+        let (key, release) = (names::DEFAULTS, defaults::RELEASE);
+        (!defaults::are_noted(&self.cluster.metadata)).then(|| {
+            format!(
+                "the servers lack the defaults of release {release}: resource requests, spreading over zones and a shutdown delay; to restart them with these, run: kubectl annotate consulcluster {name} --namespace {namespace} {key}={release}"
+            )
+        })
+    }
+}

@@ -1,0 +1,105 @@
+//! A changed configuration is checked before any agent gets it.
+
+use serde_json::{Value, json};
+
+use super::{ended, three};
+use crate::fake_kube::{BAD_LEVEL, FakeKube, NEW_KEY, OLD_IMAGE, TYPO};
+use crate::image_check::{rounds, settle, settled};
+use crate::perturbation::{run_until, with_a_fault_in_any_request};
+use crate::security::pods;
+use operator::plan::Step;
+
+fn assert_all_could_restart(platform: &FakeKube) {
+    let world = platform.world();
+    let is_server = |pod: &&Value| pod["metadata"]["labels"]["consulcluster.dev/role"] == "server";
+    for pod in world.list("pods").filter(is_server) {
+        assert_eq!(
+            world.start_refusal(pod),
+            None,
+            "{}",
+            pod["metadata"]["name"]
+        );
+    }
+}
+
+fn files(platform: &FakeKube) -> Value {
+    platform.world().get("configmaps", "demo-config").unwrap()["data"].clone()
+}
+
+#[tokio::test]
+async fn a_mistake_reaches_no_server_and_all_of_them_can_restart() {
+    let start = settled(json!({"servers": 3, "extraArgs": ["-hcl=a = \"$(B)\""]})).await;
+    for (field, mistake, why) in [
+        ("config", json!({TYPO: "DEBUG"}), TYPO),
+        ("config", json!({"log_level": BAD_LEVEL}), BAD_LEVEL),
+        ("extraArgs", json!([format!("-{TYPO}")]), TYPO),
+    ] {
+        let platform = start.fork();
+        let (before, files_before) = (pods(&platform), files(&platform));
+        platform.world().change(field, mistake);
+        rounds(&platform, 10).await;
+        let stalled = platform.world().condition("Stalled");
+        assert!(
+            stalled.starts_with("True Refused: the agents keep") && stalled.contains(why),
+            "{stalled}"
+        );
+        assert!(before.iter().all(|pod| pods(&platform).contains(pod)));
+        platform.world().terminate("demo-server-0", false);
+        platform.world().agents.kill("demo-server-1");
+        rounds(&platform, 15).await;
+        assert_eq!(platform.world().cluster()["status"]["ready"], "3/3");
+        let former = start.world().cluster()["spec"].get(field).cloned();
+        platform.world().change(field, former.unwrap_or(json!({})));
+        settle(&platform).await;
+        ended(&platform, 3, "taken back");
+        assert_eq!(files(&platform), files_before);
+        assert_eq!(platform.world().list("jobs").count(), 0);
+    }
+}
+
+/// In an upgrade the image has to come first, and in a downgrade the configuration.
+#[tokio::test]
+async fn no_server_has_a_key_that_its_image_does_not_know() {
+    let platform = settled(three()).await;
+    let operator = platform.operator();
+    for (image, config) in [("agent:2", json!({NEW_KEY: true})), (OLD_IMAGE, json!({}))] {
+        platform.world().change("image", json!(image));
+        platform.world().change("config", config.clone());
+        let mut left = 0..300;
+        while platform.round(&operator).await != Some(Step::Steady) {
+            assert_all_could_restart(&platform);
+            assert!(left.next().is_some(), "{}", platform.why());
+        }
+        settle(&platform).await;
+        assert_eq!(
+            platform.world().used(NEW_KEY),
+            vec![config[NEW_KEY].clone(); 3]
+        );
+    }
+}
+
+#[tokio::test]
+async fn agents_get_the_configuration_without_a_check_where_there_can_be_none() {
+    let platform = settled(three()).await;
+    platform.world().forbidden = "jobs";
+    platform
+        .world()
+        .change("config", json!({"enable_debug": true}));
+    settle(&platform).await;
+    assert_eq!(platform.world().used("enable_debug"), vec![json!(true); 3]);
+}
+
+#[tokio::test]
+#[ignore = "make test-all"]
+async fn a_mistake_is_not_published_despite_a_fault_in_any_request() {
+    let start = settled(three()).await;
+    start.world().change("config", json!({TYPO: "DEBUG"}));
+    with_a_fault_in_any_request(&start, async |platform, what| {
+        let is_end = |step: &Step| {
+            assert_all_could_restart(platform);
+            matches!(step, Step::Stalled(_))
+        };
+        run_until(platform, what, is_end).await;
+    })
+    .await;
+}
