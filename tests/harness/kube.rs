@@ -7,6 +7,7 @@ mod invariants;
 mod load;
 mod snapshots;
 mod test_env;
+mod tokens;
 mod watch;
 mod writers;
 

@@ -84,13 +84,21 @@ fn check_status(env: &TestEnv, status: &Value, servers: usize) {
         .map(|line| line.split_whitespace().collect())
         .collect();
     let columns = [
-        "NAME", "READY", "PHASE", "LEADER", "VOTERS", "VERSION", "AGE",
+        "NAME",
+        "READY",
+        "PHASE",
+        "LEADER",
+        "VOTERS",
+        "VERSION",
+        "AVAILABLE",
+        "AGE",
     ];
     assert_eq!(lines[0], columns, "{table}");
     let ready = format!("{servers}/{servers}");
     assert_eq!(lines[1][..3], ["c", &ready, "Running"], "{table}");
     assert!(lines[1][3].starts_with("c-server-"), "{table}");
     assert_eq!(lines[1][4], servers.to_string(), "{table}");
+    assert_eq!(lines[1][6], "True", "{table}");
 }
 
 /// The expected Events in the order of the manual: start of the first server, start and join of the others, the check

@@ -230,7 +230,9 @@ fn clients_join_and_leave_with_the_spec() {
     let service = Resource::SERVICES.one(&env.namespace, "c-client-agent");
     let spec = env.kube.get(&service).expect("the Service")["spec"].clone();
     assert_eq!(spec["internalTrafficPolicy"], "Local");
-    let path = format!("{}:http/proxy/v1/agent/self", service);
+    let token = crate::secure::secret_value(&env, "c-security", "token").expect("a token");
+    let https = Resource::SERVICES.one(&env.namespace, "https:c-client-agent:https");
+    let path = format!("{https}/proxy/v1/agent/self?token={token}");
     wait_for("an agent answers through the Service", || {
         let own = env.kube.get(&path).map_err(|e| e.to_string())?;
         let name = own["Config"]["NodeName"].as_str().unwrap_or_default();
@@ -239,6 +241,21 @@ fn clients_join_and_leave_with_the_spec() {
         let found = !host.is_empty() && host.parse::<u32>().is_err();
         found.then_some(()).ok_or_else(|| name.to_owned())
     });
+    // A mistake reaches no agent's file.
+    let config = json!({"log_levle": "DEBUG"});
+    env.apply(
+        "c",
+        json!({"servers": 1, "clients": 2, "clientDaemonSet": true, "config": config}),
+    );
+    let stalled = env.wait_condition("c", "Stalled", "True")["status"]["message"].to_string();
+    assert!(
+        stalled.contains("failed its check") && stalled.contains("log_levle"),
+        "{stalled}"
+    );
+    let files = env
+        .kube
+        .get(&Resource::CONFIG_MAPS.one(&env.namespace, "c-config"));
+    assert_eq!(files.expect("the ConfigMap")["data"]["agent.json"], "{}");
     let config = json!({"log_level": "DEBUG", "node_meta": {"rack": "r1"}});
     reload_all(&env, &config, 3 + nodes);
     // With the same configuration, or the agents would have to wait for their files again.

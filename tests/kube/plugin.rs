@@ -98,7 +98,7 @@ impl<'a> Plugin<'a> {
 
 #[test]
 fn the_plugin_shows_status_bootstrap_log_logs_and_a_report() {
-    let env = TestEnv::new("plugin-shows");
+    let env = TestEnv::new("plugin-shows").without_security();
     let plugin = Plugin::in_env(&env);
     plugin.assert_fails_with(&["status"], "there is no ConsulCluster in namespace");
     let config = json!({"acl": {"tokens": {"default": TOKEN}}});
@@ -173,6 +173,71 @@ fn the_remedies_of_the_status_work_as_printed() {
     plugin.shell(&plugin.remedy(&status, "kubectl patch"));
     let after = env.wait_ready("c");
     assert_eq!(before["status"]["clusterID"], after["status"]["clusterID"]);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn the_plugin_moves_the_leader_replaces_a_server_and_notices_a_dead_operator() {
+    let env = TestEnv::new("plugin-servers");
+    let plugin = Plugin::in_env(&env);
+    env.apply("c", json!({"servers": 3}));
+    let before = env.wait_ready("c");
+    plugin.assert_fails_with(
+        &["transfer-leader", "--to", "3"],
+        "there is no server \"3\"",
+    );
+    let moved = wait_for("a transfer", || {
+        plugin.run(&["transfer-leader", "--to", "2"])
+    });
+    assert_eq!(moved, "c-server-2 is the leader\n");
+    wait_for("it leads", || {
+        (env.leader("c", 3).as_deref() == Some("c-server-2"))
+            .then_some(())
+            .ok_or("not yet")
+    });
+
+    let uids = env.server_uids("c");
+    wait_for("a replacement", || {
+        plugin.run(&["replace", "--server", "2", "--delete-volume"])
+    });
+    plugin.assert_fails_with(
+        &["replace", "--server", "c-server-1"],
+        "c-server-1 cannot be stopped",
+    );
+    env.wait_one_replaced("c", &uids);
+    let id = |cluster: &Value| cluster["status"]["members"][2]["nodeID"].clone();
+    wait_for("the server is another node", || {
+        let now = env.wait_ready("c");
+        (id(&now) != id(&before)).then_some(()).ok_or(now)
+    });
+
+    let status = plugin.run_ok(&["status"]);
+    assert!(
+        status.contains("Burstable") && !status.contains("not running"),
+        "{status}"
+    );
+    let scale = [
+        "scale",
+        "deployment",
+        "--all",
+        "--replicas=0",
+        "-n",
+        &env.namespace,
+    ];
+    tests::kubectl(&scale).expect("the operator is stopped");
+    let status = wait_for("the plugin misses the operator", || {
+        let status = plugin.run(&["status"])?;
+        if status.contains("not running since") {
+            Ok(status)
+        } else {
+            Err(status)
+        }
+    });
+    assert!(
+        status.starts_with(&format!("c in {}: unknown", env.namespace)),
+        "{status}"
+    );
+    println!("{status}");
 }
 
 /// Collects a report on cluster `c`, which has three servers and [`TOKEN`].

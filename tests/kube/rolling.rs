@@ -1,7 +1,8 @@
 //! Rolling changes under a constant write load: which writes fail, how long no write is acknowledged, and that no
 //! acknowledged write is lost.
 
-use std::time::Instant;
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tests::{
@@ -192,4 +193,60 @@ fn kubectl_scale_changes_the_number_of_servers() {
     }
     load.check(&env.kube, "c-server-0");
     rules.finish();
+}
+
+/// `ROUNDS=100` repeats it.
+#[test]
+#[ignore = "make test-all"]
+fn scaling_between_three_servers_and_one_loses_no_write_and_needs_no_repair() {
+    let rounds =
+        std::env::var("ROUNDS").map_or(2, |text| text.parse().expect("ROUNDS is a number"));
+    let env = TestEnv::new("three-and-one");
+    let rules = Invariants::watch(&env.kube, &env.namespace, "c");
+    let load = KubeLoad::start(&env.kube, &env.namespace, "c", 1);
+    for servers in [3, 1].repeat(rounds) {
+        env.apply("c", json!({"servers": servers}));
+        assert_eq!(env.wait_ready("c")["status"]["voters"], servers);
+        load.wait_for_progress(2);
+    }
+    let events = env.events("c");
+    let repairs = events.iter().filter(|(reason, _)| {
+        ["StartWithData", "ForgetServer", "Stalled"].contains(&reason.as_str())
+    });
+    assert_eq!(repairs.count(), 0, "{events:#?}");
+    load.check(&env.kube, "c-server-0");
+    rules.finish();
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn the_service_refuses_no_connection_in_a_rolling_restart() {
+    crate::require_bare_provider();
+    let env = TestEnv::new("no-refusal");
+    env.apply("c", json!({"servers": 3}));
+    env.wait_ready("c");
+    env.wait_pods_ready("c", 3);
+    let service = env
+        .kube
+        .get(&Resource::SERVICES.one(&env.namespace, "c"))
+        .expect("the Service");
+    let ip = service["spec"]["clusterIP"].as_str().expect("an address");
+    let address = SocketAddr::new(ip.parse().expect("an address"), 8501);
+    let connect = || TcpStream::connect_timeout(&address, Duration::from_secs(10));
+    tests::wait_for("the Service leads to a server", connect);
+    let before = env.server_uids("c");
+    env.apply(
+        "c",
+        json!({"servers": 3, "podMetadata": {"annotations": {"changed": "once"}}}),
+    );
+    let failures = std::thread::scope(|scope| {
+        let restart = scope.spawn(|| env.wait_replaced("c", &before));
+        let mut failures = Vec::new();
+        while !restart.is_finished() {
+            failures.extend(connect().err());
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        failures
+    });
+    assert!(failures.is_empty(), "{failures:?}");
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -464,4 +465,43 @@ fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
     wait_until_secured(&env);
     env.wait_ready("c");
     assert_eq!(env.server_uids("c"), before);
+}
+
+/// A reload has to be requested over TLS, which the expired certificate prevents.
+#[test]
+#[ignore = "make test-all"]
+fn servers_whose_certificate_has_expired_get_a_new_one() {
+    let env = TestEnv::new("expired");
+    let ca = authority("ca");
+    let store = |valid_seconds: u64| {
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let names = ["server.dc1.consul", "localhost"].map(str::to_owned);
+        let mut params = rcgen::CertificateParams::new(names).expect("DNS names");
+        params.extended_key_usages = vec![
+            rcgen::ExtendedKeyUsagePurpose::ServerAuth,
+            rcgen::ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        params.not_after = (SystemTime::now() + Duration::from_secs(valid_seconds)).into();
+        let certificate = params.signed_by(&key, &ca).expect("a certificate");
+        let own = json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "mine"},
+            "stringData": {"ca.crt": ca.pem(), "tls.crt": certificate.pem(), "tls.key": key.serialize_pem()},
+        });
+        let path = Resource::SECRETS.one(&env.namespace, "mine");
+        env.kube.apply(&path, &own).expect("a Secret");
+    };
+    store(150);
+    let tls = json!({"mode": "Secret", "secretRef": {"name": "mine"}});
+    env.apply("c", json!({"servers": 3, "tls": tls}));
+    env.wait_ready("c");
+    let before = env.server_uids("c");
+    wait_for("the status names the cause", || {
+        let status = env.get("c").map_err(|e| e.to_string())?["status"].to_string();
+        status
+            .contains("certificate has expired")
+            .then_some(())
+            .ok_or(status)
+    });
+    store(86_400);
+    env.wait_replaced("c", &before);
 }

@@ -212,9 +212,13 @@ impl Kube {
         }
     }
 
-    /// API path of `path` on a pod's HTTP port 8500, through the pod proxy.
+    /// API path of `path` on a pod's agent, through the pod proxy: over HTTPS with the management token, or over HTTP
+    /// after [`super::TestEnv::without_security`].
     pub fn agent_path(namespace: &str, pod: &str, path: &str) -> String {
-        format!("/api/v1/namespaces/{namespace}/pods/{pod}:8500/proxy{path}")
+        match super::tokens::of_pod(namespace, pod) {
+            Some(token) => Self::secure_path(namespace, pod, path, &token),
+            None => format!("/api/v1/namespaces/{namespace}/pods/{pod}:8500/proxy{path}"),
+        }
     }
 
     /// API path of `path` on a pod's HTTPS port 8501, with an ACL token.

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use serde_json::{Value, json};
 
 use super::commands::{image, kubectl, run_checked, source_path};
-use super::{Kube, Resource, wait_for};
+use super::{Kube, Resource, tokens, wait_for};
 use crate::{Process, binary};
 
 /// Plurals of the custom resources.
@@ -93,10 +93,22 @@ impl TestEnv {
         Self::create(name, options, Some(guard))
     }
 
+    /// Turns gossip encryption, TLS and ACLs off in every spec that does not mention them.
+    #[must_use]
+    pub fn without_security(self) -> Self {
+        tokens::remove(&self.namespace);
+        self
+    }
+
     /// Another namespace with an operator of its own, for the same test.
     pub fn beside(&self, name: &str) -> Self {
         // A second guard could wait for an exclusive test, which waits for the first.
-        Self::create(name, &Options::default(), None)
+        let other = Self::create(name, &Options::default(), None);
+        if tokens::is_secured(&self.namespace) {
+            other
+        } else {
+            other.without_security()
+        }
     }
 
     fn create(name: &str, options: &Options, guard: Option<Guard>) -> Self {
@@ -118,6 +130,7 @@ impl TestEnv {
         });
         kube.create("/api/v1/namespaces", &object)
             .unwrap_or_else(|e| panic!("namespace {namespace}: {e}"));
+        tokens::add(&namespace, kube.address());
         let env = Self {
             kube,
             namespace,
@@ -188,7 +201,16 @@ impl TestEnv {
     ///
     /// # Errors
     /// The error of the API server.
-    pub fn try_apply(&self, name: &str, spec: Value) -> Result<Value, super::ApiError> {
+    pub fn try_apply(&self, name: &str, mut spec: Value) -> Result<Value, super::ApiError> {
+        for (field, off) in [
+            ("gossip", json!({"enabled": false})),
+            ("tls", json!({"mode": "Disabled"})),
+            ("acl", json!({"enabled": false})),
+        ] {
+            if spec[field].is_null() && !tokens::is_secured(&self.namespace) {
+                spec[field] = off;
+            }
+        }
         self.kube.apply(
             &Resource::CLUSTERS.one(&self.namespace, name),
             &cluster(name, spec),
@@ -479,18 +501,8 @@ impl Drop for TestEnv {
     }
 }
 
-/// A `ConsulCluster` object. Gossip encryption, TLS and ACLs are off unless the spec sets them, so that a test can send
-/// requests to agents directly. `tests/kube/secure.rs` tests clusters with security.
-pub fn cluster(name: &str, mut spec: Value) -> Value {
-    for (field, off) in [
-        ("gossip", json!({"enabled": false})),
-        ("tls", json!({"mode": "Disabled"})),
-        ("acl", json!({"enabled": false})),
-    ] {
-        if spec[field].is_null() {
-            spec[field] = off;
-        }
-    }
+/// A `ConsulCluster` object.
+pub fn cluster(name: &str, spec: Value) -> Value {
     json!({
         "apiVersion": "consulcluster.dev/v1alpha1",
         "kind": "ConsulCluster",

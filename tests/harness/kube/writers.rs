@@ -183,6 +183,8 @@ pub fn longest_gap(attempts: &[Attempt]) -> Duration {
 }
 
 /// Failed writes to servers that were available all the time. `outages` is the result of [`outages`].
+///
+/// One write may have an unknown outcome: a starved follower can send it to a leader that has handed over and is exiting.
 pub fn unexpected_failures<'a>(
     attempts: &'a [Attempt],
     outages: &BTreeMap<usize, Vec<(Instant, Instant)>>,
@@ -193,10 +195,15 @@ pub fn unexpected_failures<'a>(
             attempt.ended + WATCH_DELAY >= *from && attempt.begun <= *to + WATCH_DELAY
         })
     };
-    attempts
+    let mut failed: Vec<_> = attempts
         .iter()
         .filter(|attempt| attempt.failure.is_some() && !excused(attempt))
-        .collect()
+        .collect();
+    let is_unknown = |why: &String| why.contains("the outcome of the request is unknown");
+    if matches!(failed[..], [only] if only.failure.as_ref().is_some_and(is_unknown)) {
+        failed.clear();
+    }
+    failed
 }
 
 /// For each server ordinal, the times during which its pod was not ready, from the events of a watch of the pods.

@@ -121,4 +121,12 @@ fn two_clusters_federate_rotate_their_keys_and_outlive_each_other() {
     patch(&primary, &json!({"spec": {"hibernate": false}}));
     secondary.wait_condition("c", "Federated", "True");
     check_write(&primary, &secondary, "dc2", "back");
+
+    let remove = ["remove-datacenter", "--datacenter", "dc2"];
+    let refusal = plugin(&primary, &remove).expect_err("it is refused");
+    assert!(refusal.contains("is alive"), "{refusal}");
+    kubectl(&["-n", &secondary.namespace, "delete", "consulcluster", "c"]).expect("it is deleted");
+    let removed = wait_for("dc2 is removed", || plugin(&primary, &remove));
+    assert!(removed.contains("servers 3, tokens 4"), "{removed}");
+    wait_reason(&primary, "NoSecondary");
 }

@@ -188,6 +188,14 @@ fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
     deleted.expect("the Service is deleted");
     wait_advertised(&env, &token, |address| servers[0]["Address"] != address);
 
+    // All of them at once.
+    let servers = wait_advertised(&env, &token, |_| true).to_string();
+    for number in 0..3 {
+        let service = Resource::SERVICES.one(&env.namespace, &format!("c-server-{number}"));
+        env.kube.delete(&service).expect("the Service is deleted");
+    }
+    wait_advertised(&env, &token, |address| !servers.contains(address));
+
     patch(&env, &json!({"spec": {"externalAccess": null}}));
     wait_advertised(&env, &token, |address| !address.starts_with(BALANCERS));
     wait_for("the load balancers are deleted", || {

@@ -1,0 +1,68 @@
+//! The management tokens of clusters with the default security, so that tests reach their agents like any others.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use super::Resource;
+use crate::http::Http;
+
+/// Age at which a token is read again, because a test may have replaced its cluster.
+const AGE_MAX: Duration = Duration::from_secs(1);
+
+struct Namespace {
+    proxy: SocketAddr,
+    /// By the name of the cluster.
+    tokens: BTreeMap<String, (Instant, String)>,
+}
+
+fn secured() -> MutexGuard<'static, BTreeMap<String, Namespace>> {
+    static SECURED: Mutex<BTreeMap<String, Namespace>> = Mutex::new(BTreeMap::new());
+    SECURED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Notes that the clusters of a namespace have TLS and ACLs. `proxy` leads to the API server.
+pub(super) fn add(namespace: &str, proxy: SocketAddr) {
+    let tokens = BTreeMap::new();
+    secured().insert(namespace.to_owned(), Namespace { proxy, tokens });
+}
+
+pub(super) fn remove(namespace: &str) {
+    secured().remove(namespace);
+}
+
+pub(super) fn is_secured(namespace: &str) -> bool {
+    secured().contains_key(namespace)
+}
+
+/// The token for the agent in a pod; empty while its cluster has none. None if the namespace is not secured.
+pub(super) fn of_pod(namespace: &str, pod: &str) -> Option<String> {
+    let role = pod.rfind("-server-").or_else(|| pod.rfind("-client-"));
+    let cluster = &pod[..role.unwrap_or(pod.len())];
+    let address = {
+        let all = secured();
+        let known = all.get(namespace)?;
+        match known.tokens.get(cluster) {
+            Some((at, token)) if at.elapsed() < AGE_MAX => return Some(token.clone()),
+            _ => known.proxy,
+        }
+    };
+    let read = read(Http { address }, namespace, cluster);
+    let mut all = secured();
+    let tokens = &mut all.get_mut(namespace)?.tokens;
+    if let Some(token) = read {
+        tokens.insert(cluster.to_owned(), (Instant::now(), token));
+    }
+    let known = tokens.get(cluster).map(|(_, token)| token.clone());
+    Some(known.unwrap_or_default())
+}
+
+fn read(http: Http, namespace: &str, cluster: &str) -> Option<String> {
+    let path = Resource::SECRETS.one(namespace, &format!("{cluster}-security"));
+    let secret: serde_json::Value = serde_json::from_slice(&http.get(&path).ok()?.body).ok()?;
+    String::from_utf8(STANDARD.decode(secret["data"]["token"].as_str()?).ok()?).ok()
+}
