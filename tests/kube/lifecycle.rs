@@ -170,7 +170,7 @@ fn a_cluster_scales_from_three_to_five_servers_and_back_and_hibernates() {
 /// kubelet has updated the files of the pods.
 fn reload_all(env: &TestEnv, config: &Value, agents: usize) {
     let pods = || -> BTreeSet<String> {
-        let cluster = "consulcluster.dev/cluster%3Dc";
+        let cluster = "consulcluster.dev/cluster%3Dc,consulcluster.dev/role!%3Dimage-check";
         let pods = env.kube.list(Resource::PODS, &env.namespace, cluster);
         let started = pods.iter().map(|pod| {
             let agent = &pod["status"]["containerStatuses"][0];

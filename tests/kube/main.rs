@@ -15,6 +15,7 @@ mod faults;
 mod interference;
 mod lifecycle;
 mod limits;
+mod manual;
 mod operator;
 mod options;
 mod plugin;
