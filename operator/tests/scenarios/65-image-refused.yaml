@@ -69,4 +69,4 @@ expect:
       image: "agent:2"
       current: "agent:1"
       error: "ErrImagePull: no such image"
-says: "the servers keep agent:1 and are not updated to agent:2: ErrImagePull: no such image; correct spec.image, or set it back to agent:1"
+says: "the servers keep agent:1 and are not updated to agent:2: ErrImagePull: no such image; correct spec.config or spec.image, or set the image back to agent:1"

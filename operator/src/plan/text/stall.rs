@@ -201,7 +201,7 @@ impl Display for Cause<'_> {
                 error,
             } => write!(
                 f,
-                "the servers keep {current} and are not updated to {image}: {error}; correct spec.image, or set it back to {current}"
+                "the servers keep {current} and are not updated to {image}: {error}; correct spec.config or spec.image, or set the image back to {current}"
             ),
             Stall::ConfigRefused { error } => write!(
                 f,
