@@ -109,20 +109,23 @@ fn check_acl(acl: &ImportedAcl, left_out: &mut LeftOut) {
     }
 }
 
+/// Adds a token to the state of a snapshot, unless that has its secret.
+pub(crate) fn add_token(store: &mut Store, token: AclToken) {
+    let add = Stamped {
+        unix_ms: token.created_ms,
+        command: Command::Acl(AclCommand::set_token(Box::new(token), 0)),
+    };
+    store.apply(store.last_index() + 1, &add);
+}
+
 impl ConsulSnapshot {
     /// Adds the initial management token of the servers' configuration, unless the snapshot has it. The leader creates a
     /// missing one, but only some time after a restore.
     pub(crate) fn add_initial_token(&mut self, token: AclToken) {
         // Without ACLs in the snapshot, the cluster keeps its own.
-        if self.store.acl().is_empty() {
-            return;
+        if !self.store.acl().is_empty() {
+            add_token(&mut self.store, token);
         }
-        let add = Stamped {
-            unix_ms: token.created_ms,
-            command: Command::Acl(AclCommand::set_token(Box::new(token), 0)),
-        };
-        // It is refused if the secret is there already.
-        self.store.apply(self.store.last_index() + 1, &add);
     }
 
     /// What the client with this token is told once the snapshot is restored. `acl`: whether ACLs are enabled here.

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::config::{self, AclReplication};
 use agent_env::Random;
-use agent_state::{Acl, AclCommand, AclGrants, AclToken, GLOBAL_MANAGEMENT};
+use agent_state::{Acl, AclCommand, AclGrants, AclToken, GLOBAL_MANAGEMENT, Store};
 
 /// Gossip tag of servers that support ACL commands. An older server stops at such a command.
 pub const SUPPORTS_ACL: &str = "ft_acl";
@@ -115,23 +115,23 @@ impl AclDuty {
     /// a snapshot was restored. So an administrator can delete the token, and somebody who has lost all tokens can
     /// start a server with a new one.
     ///
-    /// `checked_bootstrap` is the caller's memory between calls, and `None` at the start of a leadership.
+    /// `checked_restore` is the caller's memory between calls, and `None` at the start of a leadership.
     pub fn initial_token(
         &self,
-        acl: &Acl,
+        store: &Store,
         unix_ms: u64,
         random: &dyn Random,
-        checked_bootstrap: &mut Option<u64>,
+        checked_restore: &mut Option<u64>,
     ) -> Option<AclCommand> {
         if !self.enabled || !self.is_supported() {
             return None;
         }
-        let secret = &self.initial_management.0;
-        if secret.is_empty() || *checked_bootstrap == Some(acl.bootstrapped()) {
+        let (secret, acl) = (&self.initial_management.0, store.acl());
+        if secret.is_empty() || *checked_restore == Some(store.last_restore()) {
             return None;
         }
         if acl.token_of(secret).is_some() || (self.follows_primary && !acl.is_in_use()) {
-            *checked_bootstrap = Some(acl.bootstrapped());
+            *checked_restore = Some(store.last_restore());
             return None;
         }
         let token = Box::new(self.new_initial_token(unix_ms, random)?);
@@ -163,7 +163,7 @@ mod tests {
 
     use crate::config::{Acl as Settings, Tokens};
     use agent_env::SeededRandom;
-    use agent_state::{Command, Outcome, Stamped, Store};
+    use agent_state::{Command, Outcome, Stamped};
 
     fn duty(secret: &str) -> std::sync::Arc<AclDuty> {
         let settings = Settings {
@@ -180,9 +180,9 @@ mod tests {
     fn next(
         duty: &AclDuty,
         store: &Store,
-        checked_bootstrap: &mut Option<u64>,
+        checked_restore: &mut Option<u64>,
     ) -> Option<AclCommand> {
-        duty.initial_token(store.acl(), 5, &SeededRandom::new(1), checked_bootstrap)
+        duty.initial_token(store, 5, &SeededRandom::new(1), checked_restore)
     }
 
     fn apply(store: &mut Store, step: AclCommand) -> Outcome {
@@ -201,13 +201,13 @@ mod tests {
     fn the_initial_token_is_created_once_and_only_if_all_servers_support_acls() {
         let mut store = Store::default();
         let duty = duty("s");
-        let mut checked_bootstrap = None;
-        assert_eq!(next(&duty, &store, &mut checked_bootstrap), None);
+        let mut checked_restore = None;
+        assert_eq!(next(&duty, &store, &mut checked_restore), None);
         duty.set_supported(true);
-        let step = next(&duty, &store, &mut checked_bootstrap).unwrap();
+        let step = next(&duty, &store, &mut checked_restore).unwrap();
         assert_eq!(apply(&mut store, step), Outcome::Done);
         assert!(store.acl().token_of("s").is_some());
-        assert_eq!(next(&duty, &store, &mut checked_bootstrap), None);
+        assert_eq!(next(&duty, &store, &mut checked_restore), None);
     }
 
     #[test]
@@ -216,25 +216,25 @@ mod tests {
         let (first, second) = (duty("s"), duty("other"));
         first.set_supported(true);
         second.set_supported(true);
-        let mut checked_bootstrap = None;
-        let step = next(&first, &store, &mut checked_bootstrap).unwrap();
+        let mut checked_restore = None;
+        let step = next(&first, &store, &mut checked_restore).unwrap();
         apply(&mut store, step);
-        assert_eq!(next(&first, &store, &mut checked_bootstrap), None);
+        assert_eq!(next(&first, &store, &mut checked_restore), None);
         let accessor = store.acl().token_of("s").unwrap().accessor;
         apply(&mut store, AclCommand::DeleteTokens(vec![accessor]));
         assert_eq!(
-            next(&first, &store, &mut checked_bootstrap),
+            next(&first, &store, &mut checked_restore),
             None,
             "an administrator deleted it"
         );
         // All tokens are lost: a server with another configured token becomes the leader.
-        let mut checked_bootstrap = None;
-        let step = next(&second, &store, &mut checked_bootstrap).unwrap();
+        let mut checked_restore = None;
+        let step = next(&second, &store, &mut checked_restore).unwrap();
         assert!(matches!(step, AclCommand::SetToken { .. }), "{step:?}");
         assert_eq!(apply(&mut store, step), Outcome::Done);
         let token = store.acl().token_of("other").unwrap();
         assert_eq!(token.grants.policies, [GLOBAL_MANAGEMENT]);
-        assert_eq!(next(&second, &store, &mut checked_bootstrap), None);
+        assert_eq!(next(&second, &store, &mut checked_restore), None);
     }
 
     #[test]

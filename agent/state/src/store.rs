@@ -101,6 +101,8 @@ pub struct Store {
     changed_topics: ChangedTopics,
     /// Not part of the state: see [`Store::take_restored_from`].
     restored_from: Option<Uuid>,
+    /// Not part of the state: see [`Store::last_restore`].
+    last_restore: u64,
     /// The state right after the last [`Command::Noop`], until it is published.
     checkpoint: Option<Arc<Store>>,
 }
@@ -186,6 +188,13 @@ impl Store {
         let outcome = self.tables.apply(&mut change, &stamped.command);
         self.tables.update_virtual_ips(&mut change);
         self.restored_from = change.restored_from;
+        let is_commit = matches!(
+            stamped.command,
+            Command::Restore(RestoreCommand::Commit { .. })
+        );
+        if is_commit && outcome == Outcome::Done {
+            self.last_restore = index;
+        }
         self.advance(index);
         if matches!(stamped.command, Command::Noop) {
             self.checkpoint = Some(Arc::new(Self {
@@ -200,6 +209,12 @@ impl Store {
     pub fn take_restored_from(&mut self) -> Option<Uuid> {
         let source = self.restored_from.take();
         source.filter(|source| Some(*source) != self.cluster_id())
+    }
+
+    /// Log index of the last restore that was applied to this store since it was loaded; 0 for none. A leader loads no
+    /// snapshot, so it sees every restore as a new value.
+    pub fn last_restore(&self) -> u64 {
+        self.last_restore
     }
 
     /// Records a log entry without a command: a membership change or the blank entry of a new leader.
@@ -425,6 +440,7 @@ impl StoreDecoder {
         Ok(Store {
             tables: self.0.finish(keys.0)?,
             restored_from: None,
+            last_restore: 0,
             changed_topics: ChangedTopics::everything(),
             checkpoint: None,
         })

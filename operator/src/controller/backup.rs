@@ -393,6 +393,9 @@ impl Worker {
             }
         }
         let ends = decision.status.phase.is_final();
+        if ends && status.job_uid.is_some() {
+            self.announce_restore(&found, &records).await?;
+        }
         if found.status.as_ref() != Some(&decision.status) {
             let mut changed = found.clone();
             changed.status = Some(decision.status.clone());

@@ -444,7 +444,8 @@ impl Driver for Kube {
         (self.objects.copy, self.objects.copied) = self.observe_copy().await?;
         (self.desired, self.objects.resizable) = self.desired_state()?;
         let versions = self.watched_secrets.clone();
-        self.steady_check = Some(SteadyCheck::new(self.api(), versions, targets, &answers));
+        let check = SteadyCheck::new(self.api(), versions, targets, &answers, self.agent_token());
+        self.steady_check = Some(check);
         let foreign_volumes = self.observe_volumes(&answers).await?;
         if foreign_volumes.is_some() {
             self.objects.client_agents = self.daemon_pods().await?;

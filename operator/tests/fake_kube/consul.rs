@@ -59,8 +59,13 @@ impl ConsulObjects {
         self.acl.keys().filter(|(of, _)| of == kind).count()
     }
 
+    /// Loses all ACL objects, as with the snapshot of another cluster.
+    pub(crate) fn forget_acls(&mut self) {
+        self.acl.clear();
+    }
+
     /// Whether there is a token with that secret ID.
-    pub(super) fn has_token(&self, secret: &str) -> bool {
+    pub(crate) fn has_token(&self, secret: &str) -> bool {
         self.acl.values().any(|object| object["SecretID"] == secret)
     }
 

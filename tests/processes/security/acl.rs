@@ -13,6 +13,7 @@ mod dns;
 mod login;
 mod matrix;
 mod replication;
+mod restore;
 mod tokens;
 
 /// A token with the policy `global-management`.

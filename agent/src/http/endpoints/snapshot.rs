@@ -211,14 +211,21 @@ fn check(
             report: Some(report),
         });
     }
-    let (about, state) = archive::read(archive).map_err(|error| error.to_string())?;
-    match Store::decode(&state) {
-        Ok(store) => Ok(Checked {
-            state,
-            features: features(&store),
-            position: Position::of(&about, &store),
-            report: None,
-        }),
-        Err(error) => Err(format!("the state in the snapshot cannot be read: {error}")),
+    let (about, mut state) = archive::read(archive).map_err(|error| error.to_string())?;
+    let mut store = Store::decode(&state)
+        .map_err(|error| format!("the state in the snapshot cannot be read: {error}"))?;
+    let position = Position::of(&about, &store);
+    let is_missing =
+        |token: &AclToken| store.acl().is_in_use() && store.acl().token_of(&token.secret).is_none();
+    if let Some(token) = initial_token.filter(is_missing) {
+        // The leader would create it, but requests that follow the restore would fail until then.
+        consul_snapshot::add_token(&mut store, token);
+        state = store.encode().into();
     }
+    Ok(Checked {
+        state,
+        features: features(&store),
+        position,
+        report: None,
+    })
 }

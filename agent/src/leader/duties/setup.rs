@@ -53,7 +53,7 @@ impl Duties {
             return Ok(false);
         }
         let step = self.acl.initial_token(
-            self.shared.load().acl(),
+            &self.shared.load(),
             self.env.clock.unix_ms(),
             &*self.env.random,
             &mut state.first_token,

@@ -112,6 +112,7 @@ impl Store {
         let mut store = Store {
             tables,
             restored_from: None,
+            last_restore: 0,
             changed_topics: ChangedTopics::everything(),
             checkpoint: None,
         };

@@ -20,6 +20,9 @@ use crate::names;
 /// Not the field manager that applies the StatefulSet, which would remove the annotation.
 const MANAGER: &str = "consul-operator-records";
 
+/// Annotation of the servers' StatefulSet: UID of the `ConsulRestore` that ended last.
+const RESTORE_ENDED: &str = "consulcluster.dev/restore-ended";
+
 /// The objects that live as long as a cluster's data: its volume claims, or the StatefulSet if it has none.
 pub(super) struct RestoreRecords {
     claims: Vec<ObjectMeta>,
@@ -77,6 +80,22 @@ impl Worker {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Makes the cluster's controller, which watches the StatefulSet, create the tokens that a restore has replaced. If
+    /// that is refused, its next quick check misses them.
+    pub(super) async fn announce_restore(
+        &self,
+        restore: &ConsulRestore,
+        records: &RestoreRecords,
+    ) -> Result<(), Error> {
+        let (Some(set), Some(uid)) = (&records.set, &restore.metadata.uid) else {
+            return Ok(());
+        };
+        match self.annotate::<StatefulSet>(set, RESTORE_ENDED, uid).await {
+            Err(error) if error.refusal().is_some() => Ok(()),
+            other => other,
+        }
     }
 
     /// Records the status of a finished snapshot. If that is refused, a copy of the resource takes a new snapshot

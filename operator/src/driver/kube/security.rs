@@ -43,6 +43,13 @@ impl Kube {
         credentials_by_pod(&self.cluster, self.secrets.as_ref())
     }
 
+    /// The token with which agents register themselves. None without ACLs.
+    pub(super) fn agent_token(&self) -> Option<agent_types::Secret> {
+        let secrets = self.secrets.as_ref()?;
+        (secrets.stages.acl > Stage::Disabled)
+            .then(|| agent_types::Secret(secrets.tokens.agent.clone()))
+    }
+
     /// Carries out the next security action of a cluster that is otherwise steady.
     ///
     /// # Errors

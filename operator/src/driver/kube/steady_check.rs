@@ -3,14 +3,16 @@
 //! Watches report changes of Kubernetes objects, but not those of agents. Secrets are not watched
 //! either, because the right to watch them includes reading all of them. So the operator usually
 //! only queries the agents of a steady cluster and the resource versions of its Secrets. If both
-//! are unchanged, nothing else is read. Any difference leads to a full reconciliation; the quick
-//! check itself never chooses a step.
+//! are unchanged and the agents' token is still valid, nothing else is read. Any difference leads to
+//! a full reconciliation; the quick check itself never chooses a step.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
+use agent_types::Secret as Token;
 use futures::future::try_join_all;
+use http::Method;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 
@@ -30,6 +32,8 @@ pub struct SteadyCheck {
     leader: Option<String>,
     /// Digest of all answers, because they are only compared.
     digest: u64,
+    /// The token of the agents, if they have ACLs. The snapshot of another cluster lacks it.
+    agent_token: Option<Token>,
 }
 
 impl SteadyCheck {
@@ -38,6 +42,7 @@ impl SteadyCheck {
         versions: Versions,
         targets: Vec<Target>,
         answers: &BTreeMap<String, Answers>,
+        agent_token: Option<Token>,
     ) -> Self {
         SteadyCheck {
             secrets,
@@ -45,6 +50,7 @@ impl SteadyCheck {
             targets: targets.into(),
             leader: agent_query::leader(answers),
             digest: digest(answers),
+            agent_token,
         }
     }
 
@@ -54,7 +60,18 @@ impl SteadyCheck {
             self.secrets_last(),
             agents.ask_all(&self.targets, self.leader.as_deref())
         );
-        same && digest(&answers) == self.digest
+        same && digest(&answers) == self.digest && self.token_lasts(agents).await
+    }
+
+    async fn token_lasts(&self, agents: &Agents) -> bool {
+        let mut targets = self.targets.iter();
+        let leader = targets.find(|target| Some(&target.node) == self.leader.as_ref());
+        let (Some(token), Some(leader)) = (&self.agent_token, leader) else {
+            return true;
+        };
+        let path = "/v1/acl/token/self";
+        let own = agents.call(leader, Method::GET, path, String::new(), Some(&token.0));
+        own.await.is_ok()
     }
 
     /// An error counts as a change; the full reconciliation reports it.

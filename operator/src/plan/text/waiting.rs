@@ -23,7 +23,7 @@ impl Waiting {
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Waiting::Token { .. } => {
-                "create the token of Secret NAME-security in the cluster, or store a valid management token under its key \"token\"; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary"
+                "delete the pod of the leader, because the next leader creates the token of Secret NAME-security, or store a valid management token under its key \"token\"; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary"
             }
             Waiting::Answer(_) => {
                 "inspect its pod with kubectl describe pod, and check that no NetworkPolicy blocks the operator"

@@ -6,6 +6,39 @@ use super::{End, Scene, claim, condition};
 use crate::fake_kube::{Cut, FakeKube, PLACE};
 
 #[tokio::test]
+async fn agents_get_their_tokens_back_after_a_restore() {
+    let scene = Scene::new(json!({"servers": 1})).await;
+    let operator = scene.platform.operator();
+    let quick_checks = async |count: usize| {
+        for _ in 0..count {
+            let checked = operator.reconcile_if_changed(PLACE.0, PLACE.1, Some("1".to_owned()));
+            checked.await.unwrap();
+        }
+    };
+    quick_checks(5).await;
+    let source = json!({"destination": claim(), "file": "other.snap"});
+    let spec = json!({"cluster": "demo", "source": source});
+    scene.make("ConsulRestore", "back", spec);
+    for _ in 0..3 {
+        scene.restore("back").await;
+    }
+    let version = || scene.get("statefulsets", "demo-server")["metadata"]["resourceVersion"].take();
+    let before = version();
+    scene.platform.world().consul.forget_acls();
+    scene.end(&End::Saved(&[]));
+    assert_eq!(scene.restore("back").await["phase"], "Completed");
+    assert_ne!(version(), before, "no watch reports the restore");
+
+    // No watch reports a restore with the agent's command line.
+    quick_checks(1).await;
+    let world = scene.platform.world();
+    for key in ["agent.token", "dns.token"] {
+        let token = world.secret("demo-security", key).unwrap();
+        assert!(world.consul.has_token(&token), "{key}");
+    }
+}
+
+#[tokio::test]
 async fn a_restore_runs_one_job_and_never_a_second_one() {
     let scene = Scene::new(json!({"servers": 3})).await;
     let source = json!({"cluster": "demo", "source": {"snapshot": "now"}});

@@ -203,8 +203,8 @@ impl Acl {
             roles: index,
             methods: index,
             rules: index,
-            // A restore lowers it to its own index. That is a new one in each cluster, so that the leader looks again
-            // whether the configured management token exists.
+            // A restore lowers it to its own index. A leader of release 0.3.0 looks for the configured management
+            // token only when this value changes.
             bootstrapped: u64::MAX,
         };
         Self::restore(Parts { state, ..parts })
