@@ -11,6 +11,7 @@ mod health;
 pub(crate) mod lease;
 mod metrics;
 mod reconcile;
+mod removal;
 mod requeue;
 
 use std::collections::BTreeSet;

@@ -167,14 +167,19 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
         (action == "allow").then_some(()).ok_or(found.to_string())
     });
 
-    for (resource, name, path) in [
+    let all = [
         (ENTRIES, "web-to-db", INTENTION),
         (tokens, "app", ""),
         (roles, "readers", "/v1/acl/role/name/readers"),
         (policies, "read-keys", "/v1/acl/policy/name/read-keys"),
-    ] {
+    ];
+    // Together, because each deletion takes some seconds.
+    for (resource, name, _) in &all {
         let own = resource.one(&env.namespace, name);
         env.kube.delete(&own).expect("deleted");
+    }
+    for (resource, name, path) in all {
+        let own = resource.one(&env.namespace, name);
         wait_for(&format!("{name} is gone"), || match env.kube.get(&own) {
             Err(error) if error.status == 404 => Ok(()),
             other => Err(format!("{other:?}")),

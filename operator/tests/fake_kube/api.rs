@@ -163,6 +163,9 @@ impl World {
         if path == "/apis/consulcluster.dev/v1alpha1/consulclusters" {
             return self.read(&["consulclusters"], &query);
         }
+        if path == "/apis/consulcluster.dev/v1alpha1" {
+            return self.discovery();
+        }
         let Some(at) = segments.iter().position(|segment| segment == "namespaces") else {
             return refuse(StatusCode::NOT_FOUND, "NotFound");
         };
@@ -210,6 +213,23 @@ impl World {
             return answer;
         }
         self.write(&parts.method, &rest, &body, apply)
+    }
+
+    /// The kinds that have finalizers, and clusters. Nothing of a terminating CRD can be created.
+    fn discovery(&self) -> Answer {
+        let plurals = [
+            "consulclusters",
+            "consulconfigentries",
+            "consulaclpolicies",
+            "consulaclroles",
+            "consulacltokens",
+        ];
+        let resources = plurals.map(|plural| {
+            let mut verbs = vec!["delete", "get", "list", "watch"];
+            verbs.extend((plural != self.terminating_crd).then_some("create"));
+            json!({"name": plural, "singularName": "", "kind": "", "namespaced": true, "verbs": verbs})
+        });
+        ok(&json!({"groupVersion": "consulcluster.dev/v1alpha1", "resources": resources}))
     }
 
     fn read(&self, rest: &[&str], query: &str) -> Answer {

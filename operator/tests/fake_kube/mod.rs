@@ -86,6 +86,8 @@ pub(crate) struct World {
     pub(crate) resizing: Resizing,
     /// Plural of a kind that a policy forbids to write.
     pub(crate) forbidden: &'static str,
+    /// Plural of a kind whose CRD is being deleted.
+    pub(crate) terminating_crd: &'static str,
     /// Name of an object that a policy forbids to delete.
     pub(crate) kept: String,
     /// Fields of a status that the installed CRD does not have, so that they are pruned.
@@ -150,6 +152,7 @@ impl FakeKube {
             volumes_grow: true,
             resizing: Resizing::InPlace,
             forbidden: "",
+            terminating_crd: "",
             kept: String::new(),
             unknown_status_fields: &[],
             alarms: BTreeMap::new(),

@@ -419,6 +419,31 @@ async fn resources_say_what_their_cluster_lacks() {
     assert_eq!(finalizers(&scene), 0);
 }
 
+#[tokio::test]
+async fn objects_stay_when_their_resources_go_with_a_crd_or_with_the_cluster() {
+    let (kind, path) = (ObjectKind::ConfigEntry, "/v1/config/service-defaults/web");
+    for terminating_crd in ["consulconfigentries", "consulclusters", ""] {
+        let scene = Scene::with(unprotected(1)).await;
+        scene.make(kind, "web", json!({"kind": "service-defaults"}));
+        scene.look(kind, "web").await;
+        scene.delete(kind, "web");
+        let now = scene.now.lock().unwrap().to_string();
+        let deleted = |object: &mut Value| object["metadata"]["deletionTimestamp"] = json!(now);
+        deleted(scene.platform.world().edit(plural(kind), "web"));
+        let reconcile = async || scene.worker.reconcile(kind, PLACE.0, "web").await.unwrap();
+        // The cause of the deletion shows a moment later.
+        let left = reconcile().await.unwrap();
+        match terminating_crd {
+            "" => deleted(scene.platform.world().edit("consulclusters", PLACE.1)),
+            _ => scene.platform.world().terminating_crd = terminating_crd,
+        }
+        scene.pass(left.as_secs().try_into().unwrap());
+        reconcile().await;
+        assert!(scene.get(kind, "web").is_null(), "{terminating_crd}");
+        assert_eq!(scene.read(path)["Name"], "web", "{terminating_crd}");
+    }
+}
+
 /// An operator that is older than the CRDs cannot read every spec.
 #[tokio::test]
 async fn a_resource_that_cannot_be_read_goes_with_its_cluster() {

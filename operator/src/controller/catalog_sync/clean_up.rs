@@ -2,9 +2,10 @@
 
 use k8s_openapi::api::core::v1::Service;
 use kube::api::{DeleteParams, ListParams, Preconditions};
-use kube::{Api, ResourceExt as _};
+use kube::{Api, Resource as _, ResourceExt as _};
 
 use super::super::publish;
+use super::super::removal::is_crd_deleted;
 use super::connect::SECRET_MISSING;
 use super::consul::{Consul, refusal};
 use super::locked;
@@ -14,12 +15,15 @@ use crate::catalog_sync::access::label_value;
 use crate::catalog_sync::export::removal;
 use crate::catalog_sync::import::OWNER_LABEL;
 use crate::consul_objects::remains;
-use crate::crd::DeletionPolicy;
+use crate::crd::{ConsulCatalogSync, DeletionPolicy};
 use crate::driver::kube::events::ClusterEvent;
 
 impl Task {
     /// Cleans up after a deleted resource, and lets it go.
     pub(super) async fn finalize(&self) -> Result<(), Blocker> {
+        if is_crd_deleted(&self.client(), &ConsulCatalogSync::plural(&())).await? {
+            return self.set_finalizer(false).await;
+        }
         let status = locked(&self.stored).clone();
         if self.spec.deletion_policy == DeletionPolicy::Retain {
             // Only the token is left to remove, and that must not keep the resource.

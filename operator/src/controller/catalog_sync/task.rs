@@ -4,10 +4,12 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::{FutureExt as _, OptionFuture, TryFutureExt as _};
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::Patch;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 
+use super::super::removal::time_to_settle;
 use super::connect::Credentials;
 use super::metrics::DIRECTIONS;
 use super::report::Meter;
@@ -69,6 +71,8 @@ pub(super) async fn run(
     };
     let work = async {
         if object.metadata.deletion_timestamp.is_some() {
+            let left = time_to_settle(&object.metadata, Timestamp::now());
+            tokio::time::sleep(left.unwrap_or_default()).await;
             return task.until_done(|| task.finalize()).await;
         }
         let owner = task.until_done(|| task.prepare()).await;

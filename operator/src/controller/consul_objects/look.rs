@@ -10,7 +10,7 @@ use kube::api::{DynamicObject, Patch};
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::super::publish;
+use super::super::{publish, removal};
 use super::{ObjectKind, Worker};
 use crate::consul_objects::{
     Answer, Decision, Declared, FINALIZER, Request, Verdict, answer_to_read, answer_to_write,
@@ -84,9 +84,16 @@ impl<'a> Look<'a> {
     /// Carries it out. Returns the delay before the next one.
     pub(super) async fn run(mut self) -> Result<Option<Duration>, Error> {
         let (namespace, name) = (&self.declared.namespace, &self.declared.content.cluster);
+        let is_deleted = self.object.metadata.deletion_timestamp.is_some();
+        if is_deleted {
+            if let Some(left) = removal::time_to_settle(&self.object.metadata, self.now) {
+                return Ok(Some(left));
+            }
+            // It may have been deleted together with this resource.
+            self.worker.clusters.forget(namespace, name);
+        }
         let cluster = self.worker.cluster(namespace, name).await?;
         let cluster = (*cluster).as_ref();
-        let is_deleted = self.object.metadata.deletion_timestamp.is_some();
         let ended = match is_deleted {
             true => self.clean_up(cluster).await,
             false => self.synchronise(cluster).await,
@@ -198,12 +205,15 @@ impl<'a> Look<'a> {
         Ok(())
     }
 
-    /// Deletes the object in Consul, and lets the resource go.
+    /// Deletes the object in Consul, unless the operator is being removed, and lets the resource go.
     async fn clean_up(&mut self, cluster: Option<&ConsulCluster>) -> Result<(), Halt> {
         if !has_finalizer(&self.object) {
             return Ok(());
         }
-        if is_to_delete(&self.declared, cluster) {
+        let plural = self.declared.kind.resource().plural;
+        if is_to_delete(&self.declared, cluster)
+            && !removal::is_crd_deleted(&self.worker.shared.client, &plural).await?
+        {
             let cluster = ready_cluster(&self.declared, cluster).map_err(Halt::Report)?;
             let Declared {
                 kind, namespace, ..
