@@ -147,10 +147,11 @@ pub(crate) fn run(
     for warning in &loaded.warnings {
         tracing::warn!(target: "agent", "{warning}");
     }
-    set_aside::if_ordered(&config)?;
+    let here = owner::of_pod(variable);
+    set_aside::if_ordered(&config, here.as_deref())?;
     let main = shortage::retry(agent_env::main_runtime)?;
     if config.server {
-        let (env, here) = (Env::real(), owner::of_pod(variable));
+        let env = Env::real();
         main.block_on(async {
             owner::clone_if_ordered(&env, &config, here.as_deref()).await?;
             match &here {

@@ -35,6 +35,7 @@ pub use route::found::{Found, Version};
 pub use route::snapshot::Snapshot;
 pub(crate) use security::certificates::LeafWatch;
 pub use security::tokens::TokenUse;
+pub(crate) use start::encryption as gossip_encryption;
 pub use start::{StartError, start};
 pub use telemetry::gauges::Gauge;
 

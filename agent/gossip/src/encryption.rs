@@ -60,6 +60,17 @@ pub struct Encryption {
     pub verify_outgoing: bool,
 }
 
+impl Encryption {
+    /// The keyring file, if there is one that is unreadable or lacks the configured key. Without a configured key, any file.
+    pub fn conflicting_file(&self, env: &Env) -> Option<&PathBuf> {
+        let file = self.file.as_ref().filter(|file| env.disk.exists(file))?;
+        let bytes = env.disk.read(file).ok();
+        let stored = bytes.and_then(|bytes| Keyring::decode(&bytes).ok());
+        let both = stored.zip(self.key.as_ref());
+        (!both.is_some_and(|(stored, key)| stored.has(key))).then_some(file)
+    }
+}
+
 /// Why a message was not accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum OpenError {

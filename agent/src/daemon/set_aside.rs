@@ -3,6 +3,9 @@
 //!
 //! Each order takes effect once. An environment variable names a cluster ID, which no folder has after the move. The
 //! setting `raft_set_aside` has a token, which becomes part of the moved folder's name.
+//!
+//! In a pod of the operator, the gossip keyrings of another cluster go aside, too. They take precedence over the configured
+//! key, so the server could not join. Elsewhere they stay: after a rotation by hand, only they have the current key.
 
 use std::fs;
 use std::io;
@@ -17,11 +20,15 @@ use agent_env::Env;
 /// Environment variable with the ID of the cluster whose `raft/` folder is moved aside.
 const VARIABLE: &str = "AGENT_SET_ASIDE_CLUSTER";
 
-/// Follows the orders of the environment and of the configuration.
-pub(super) fn if_ordered(config: &Config) -> io::Result<()> {
+/// Follows the orders of the environment and of the configuration. `owner` is the ConsulCluster whose pod this is.
+pub(super) fn if_ordered(config: &Config, owner: Option<&str>) -> io::Result<()> {
+    let keyrings = match owner {
+        Some(_) => foreign_keyrings(config),
+        None => Vec::new(),
+    };
     if let Some(cluster) = std::env::var(VARIABLE).ok().filter(|id| !id.is_empty()) {
         let now = Env::real().clock.unix_ms();
-        let moved = of_cluster(&config.data_dir, &cluster, now);
+        let moved = of_cluster(&config.data_dir, &keyrings, &cluster, now);
         if let Some(path) = moved? {
             tracing::warn!(target: "agent", "raft data of cluster {cluster} moved aside to {}, as requested", path.display());
         }
@@ -32,7 +39,7 @@ pub(super) fn if_ordered(config: &Config) -> io::Result<()> {
         .filter(|order| order.node_name == config.node_name)
     {
         let now = Env::real().clock.unix_ms();
-        let moved = for_token(&config.data_dir, &order.token, now);
+        let moved = for_token(&config.data_dir, &keyrings, &order.token, now);
         if let Some(path) = moved? {
             tracing::warn!(target: "agent", "raft data moved aside to {}, as requested by {}", path.display(), order.token);
         }
@@ -40,17 +47,44 @@ pub(super) fn if_ordered(config: &Config) -> io::Result<()> {
     Ok(())
 }
 
+/// The keyring files without the configured key. The operator keeps that key in the keyrings of its own cluster.
+fn foreign_keyrings(config: &Config) -> Vec<PathBuf> {
+    let env = Env::real();
+    let conflicting = |name| {
+        let settings = crate::node::gossip_encryption(config, name);
+        settings.conflicting_file(&env).cloned()
+    };
+    let names = ["local.keyring", "remote.keyring"];
+    names.into_iter().filter_map(conflicting).collect()
+}
+
+/// Moves the keyrings and then `raft/`, whose new name shows that the order was carried out.
+fn move_all(data_dir: &Path, keyrings: &[PathBuf], suffix: &str) -> io::Result<PathBuf> {
+    for keyring in keyrings {
+        let aside = keyring.with_extension(format!("keyring.aside-{suffix}"));
+        fs::rename(keyring, &aside)?;
+        fs::File::open(aside.parent().unwrap_or(data_dir))?.sync_all()?;
+        tracing::warn!(target: "agent", "a keyring without the configured key was moved aside to {}", aside.display());
+    }
+    move_raft_aside(data_dir, suffix)
+}
+
 /// Moves `raft/` aside if it belongs to this cluster, and returns the new path. Nothing is ever deleted.
 ///
 /// # Errors
 /// A file cannot be read or moved, or `cluster` is not a cluster ID.
-fn of_cluster(data_dir: &Path, cluster: &str, unix_ms: u64) -> io::Result<Option<PathBuf>> {
+fn of_cluster(
+    data_dir: &Path,
+    keyrings: &[PathBuf],
+    cluster: &str,
+    unix_ms: u64,
+) -> io::Result<Option<PathBuf>> {
     let wrong = |_| io::Error::other(format!("{VARIABLE} must be a cluster ID, not {cluster:?}"));
     let cluster: Uuid = cluster.parse().map_err(wrong)?;
     if crate::data_dir::cluster(data_dir) != Some(cluster) {
         return Ok(None);
     }
-    move_raft_aside(data_dir, &unix_ms.to_string()).map(Some)
+    move_all(data_dir, keyrings, &unix_ms.to_string()).map(Some)
 }
 
 /// Moves `raft/` aside, whatever it contains, unless a folder was moved for this token before. Returns the new path.
@@ -58,7 +92,12 @@ fn of_cluster(data_dir: &Path, cluster: &str, unix_ms: u64) -> io::Result<Option
 ///
 /// # Errors
 /// The folder cannot be read or moved.
-fn for_token(data_dir: &Path, token: &str, unix_ms: u64) -> io::Result<Option<PathBuf>> {
+fn for_token(
+    data_dir: &Path,
+    keyrings: &[PathBuf],
+    token: &str,
+    unix_ms: u64,
+) -> io::Result<Option<PathBuf>> {
     let moved = format!("{RAFT_ASIDE}{token}-");
     let entries = match fs::read_dir(data_dir) {
         Ok(entries) => entries,
@@ -73,7 +112,7 @@ fn for_token(data_dir: &Path, token: &str, unix_ms: u64) -> io::Result<Option<Pa
     if !has_raft(data_dir) {
         return Ok(None);
     }
-    move_raft_aside(data_dir, &format!("{token}-{unix_ms}")).map(Some)
+    move_all(data_dir, keyrings, &format!("{token}-{unix_ms}")).map(Some)
 }
 
 #[cfg(test)]
@@ -85,14 +124,17 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let raft = dir.path().join("raft");
         assert_eq!(
-            for_token(dir.path(), "one", 1).expect("nothing there"),
+            for_token(dir.path(), &[], "one", 1).expect("nothing there"),
             None
         );
-        assert_eq!(for_token(&raft, "one", 1).expect("no data dir yet"), None);
+        assert_eq!(
+            for_token(&raft, &[], "one", 1).expect("no data dir yet"),
+            None
+        );
         for (token, moves) in [("one", true), ("one", false), ("two", true), ("on", true)] {
             let _ = fs::create_dir(&raft);
             fs::write(raft.join("identity.json"), "not even JSON").expect("written");
-            let aside = for_token(dir.path(), token, 7).expect("a folder that can be moved");
+            let aside = for_token(dir.path(), &[], token, 7).expect("a folder that can be moved");
             assert_eq!(aside.is_some(), moves, "{token}");
             assert_eq!(raft.exists(), !moves, "{token}");
             if let Some(aside) = aside {
@@ -106,7 +148,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let (ours, theirs) = (Uuid::from_u128(1), Uuid::from_u128(2));
         assert_eq!(
-            of_cluster(dir.path(), &theirs.to_string(), 7).expect("nothing there"),
+            of_cluster(dir.path(), &[], &theirs.to_string(), 7).expect("nothing there"),
             None
         );
         fs::create_dir(dir.path().join("raft")).expect("made");
@@ -114,17 +156,17 @@ mod tests {
             format!(r#"{{"version":1,"raft_id":"1","cluster_id":"{theirs}","promised_to":null}}"#);
         fs::write(dir.path().join("raft/identity.json"), identity).expect("written");
         assert_eq!(
-            of_cluster(dir.path(), &ours.to_string(), 7).expect("another"),
+            of_cluster(dir.path(), &[], &ours.to_string(), 7).expect("another"),
             None
         );
-        let aside = of_cluster(dir.path(), &theirs.to_string(), 7)
+        let aside = of_cluster(dir.path(), &[], &theirs.to_string(), 7)
             .expect("moved")
             .expect("moved");
         assert!(aside.join("identity.json").exists() && !dir.path().join("raft").exists());
         assert_eq!(
-            of_cluster(dir.path(), &theirs.to_string(), 8).expect("gone"),
+            of_cluster(dir.path(), &[], &theirs.to_string(), 8).expect("gone"),
             None
         );
-        assert!(of_cluster(dir.path(), "everything", 8).is_err());
+        assert!(of_cluster(dir.path(), &[], "everything", 8).is_err());
     }
 }

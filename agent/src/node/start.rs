@@ -493,7 +493,7 @@ fn gossip_settings(config: &Config, id: Uuid, tags: Tags) -> agent_gossip::Setti
 }
 
 /// Encryption settings of a gossip pool; `file` is the name of its keyring.
-pub(super) fn encryption(config: &Config, file: &str) -> agent_gossip::Encryption {
+pub(crate) fn encryption(config: &Config, file: &str) -> agent_gossip::Encryption {
     let settings = &config.encryption;
     agent_gossip::Encryption {
         key: settings.key.clone(),

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use tests::Cluster;
+use tests::{Cluster, run};
 
 #[test]
 fn peers_json_turns_one_survivor_into_a_cluster_with_all_data() {
@@ -164,4 +164,29 @@ fn raft_set_aside_moves_a_corrupt_folder_and_the_server_joins_again() {
             .starts_with("raft.aside-t1-")
     });
     assert_eq!(moved.count(), 1, "moved, not deleted");
+}
+
+#[test]
+fn raft_set_aside_in_a_pod_moves_the_keyring_of_another_cluster() {
+    let key = || format!("-encrypt={}", run("agent", &["keygen"]).success().trim());
+    let (ours, theirs) = (key(), key());
+    let mut cluster = Cluster::new();
+    let pod = ["POD_NAMESPACE=prod", "POD_NAME=c-server-1", "POD_NUMBER=1"];
+    cluster["B"].start_through(&[&["env"], &pod[..]].concat());
+    cluster["A"].start(&["-server", "-bootstrap", &ours]);
+    cluster["B"].start(&["-server", "-bootstrap", &theirs]);
+    cluster["B"].wait_for_leader();
+    let (a, serf) = (cluster.address("A"), cluster["B"].data.join("serf"));
+    // The second order finds the keyrings of this cluster.
+    for (token, expected) in [("t1", 2), ("t2", 0)] {
+        cluster["B"].kill();
+        let aside = format!("-hcl=raft_set_aside {{ node_name = \"B\" token = \"{token}\" }}");
+        cluster["B"].start(&["-server", "-retry-join", &a, &ours, &aside]);
+        cluster["B"].wait_until_up();
+        cluster.wait_for_members("B", &[("A", "alive"), ("B", "alive")]);
+        let names = fs::read_dir(&serf).expect("a directory").flatten();
+        let suffix = format!(".keyring.aside-{token}-");
+        let moved = names.filter(|entry| entry.file_name().to_string_lossy().contains(&suffix));
+        assert_eq!(moved.count(), expected, "{token}");
+    }
 }
