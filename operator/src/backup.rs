@@ -11,6 +11,7 @@ pub(crate) mod job_status;
 pub(crate) mod location;
 pub(crate) mod once;
 pub(crate) mod restore;
+pub(crate) mod restore_test;
 pub(crate) mod schedule;
 pub(crate) mod snapshot;
 
@@ -28,7 +29,7 @@ pub(crate) const SCHEDULE: &str = "consulcluster.dev/schedule";
 pub(crate) const SCHEDULE_UID: &str = "consulcluster.dev/schedule-uid";
 /// Annotation: scheduled time of a snapshot.
 pub(crate) const SCHEDULED_FOR: &str = "consulcluster.dev/scheduled-for";
-/// Label of Jobs and their pods: `snapshot` or `restore`.
+/// Label of Jobs and their pods: `snapshot`, `restore` or `restore-test`.
 pub(crate) const JOB: &str = "consulcluster.dev/job";
 
 /// Whether a condition of the cluster is `True`.

@@ -57,8 +57,8 @@ pub use service::{Dns, ServiceOptions, ServiceType, TrafficPolicy};
 pub use snapshot::{
     ConsulRestore, ConsulRestoreSpec, ConsulRestoreStatus, ConsulSnapshot, ConsulSnapshotSchedule,
     ConsulSnapshotScheduleSpec, ConsulSnapshotScheduleStatus, ConsulSnapshotSpec,
-    ConsulSnapshotStatus, Destination, JobPhase, PvcDestination, RestoreSource, S3Destination,
-    SnapshotRetention,
+    ConsulSnapshotStatus, Destination, JobPhase, PvcDestination, RestoreSource, RestoreTest,
+    RestoreTestStatus, S3Destination, SnapshotRetention,
 };
 pub use spec::{
     Acl, Gossip, MoveAside, PauseBefore, PodMetadata, PullPolicy, Recovery, Retain, Retention,

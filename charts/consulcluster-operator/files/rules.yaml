@@ -159,6 +159,21 @@ groups:
         annotations:
           summary: 'The last verified snapshot of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} old'
           description: Silence this alert for schedules that run less than daily.
+      - alert: ConsulRestoreTestFailed
+        expr: operator_backup_restore_test_failures > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: 'A snapshot of {{ $labels.namespace }}/{{ $labels.schedule }} could not be restored'
+          description: status.restoreTest of the ConsulSnapshotSchedule says why. The Job of the test is kept for its logs.
+      - alert: ConsulRestoreTestOld
+        # Nine days: the longest minIntervalHours, and two more for a daily schedule. Also if no test has ever succeeded.
+        expr: (time() - operator_backup_restore_test_last_success_timestamp_seconds > 777600) and (operator_backup_kept > 0) unless on (namespace, cluster) operator_cluster_hibernated == 1
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: 'No snapshot of {{ $labels.namespace }}/{{ $labels.schedule }} was restored in nine days'
+          description: status.restoreTest of the ConsulSnapshotSchedule says why. Silence this alert for schedules that run less than weekly.
       - alert: ConsulCatalogSyncBehind
         expr: operator_catalog_sync_lag_seconds > 60 unless on (namespace, sync) label_replace(operator_cluster_hibernated == 1, "sync", "$1", "cluster", "(.*)")
         for: 5m

@@ -20,9 +20,22 @@ const CA_MOUNT: &str = "/ca";
 /// container.
 pub(crate) const REPORT: &str = "/dev/termination-log";
 
+/// Kind of the owner of a restore test.
+pub(crate) const SCHEDULE_KIND: &str = "ConsulSnapshotSchedule";
+/// Mount path of the data directory of a temporary server.
+const TEMPORARY_DATA: &str = "/consul/data";
+
+/// The agent that a Job sends its request to.
+pub(crate) enum Recipient<'a> {
+    /// A server of the cluster.
+    Cluster,
+    /// A server in the Job's own pod, with these resources.
+    TemporaryServer(Option<&'a ResourceRequirements>),
+}
+
 /// The resource that a Job belongs to.
 pub(crate) struct JobOwner<'a> {
-    /// `ConsulSnapshot` or `ConsulRestore`.
+    /// `ConsulSnapshot`, `ConsulRestore`, or [`SCHEDULE_KIND`] for a restore test.
     pub kind: &'static str,
     /// Its name.
     pub name: &'a str,
@@ -38,6 +51,8 @@ pub(crate) struct JobRequest<'a> {
     pub job_owner: JobOwner<'a>,
     /// The cluster.
     pub cluster: &'a ConsulCluster,
+    /// The agent that gets the request.
+    pub recipient: Recipient<'a>,
     /// Agent image.
     pub image: &'a str,
     /// Location of the snapshot.
@@ -67,6 +82,7 @@ pub(crate) fn name(job_owner: &JobOwner<'_>) -> String {
     let start: String = job_owner.name.chars().take(46).collect();
     let what = match job_owner.kind {
         "ConsulRestore" => "restore",
+        SCHEDULE_KIND => "test",
         _ => "save",
     };
     format!(
@@ -89,6 +105,7 @@ pub(crate) fn job(request: &JobRequest<'_>) -> Value {
     } = request;
     let what = match job_owner.kind {
         "ConsulRestore" => "restore",
+        SCHEDULE_KIND => "restore-test",
         _ => "snapshot",
     };
     let labels = [
@@ -114,7 +131,8 @@ pub(crate) fn job(request: &JobRequest<'_>) -> Value {
                 "name": job_owner.name,
                 "uid": job_owner.uid,
                 "controller": true,
-                "blockOwnerDeletion": true,
+                // It needs a permission for the owner's finalizers on OpenShift.
+                "blockOwnerDeletion": job_owner.kind != SCHEDULE_KIND,
             }],
         },
         "spec": {
@@ -134,7 +152,8 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Value
     // The servers are in the same cluster, whatever proxy the platform gives to its pods.
     let mut env = vec![json!({"name": "NO_PROXY", "value": "*"})];
     let cluster = request.cluster.metadata.name.as_deref().unwrap_or_default();
-    if security::has_https(request.cluster) {
+    let is_for_cluster = matches!(request.recipient, Recipient::Cluster);
+    if is_for_cluster && security::has_https(request.cluster) {
         let items = json!([{"key": agent_files::AUTHORITIES, "path": agent_files::AUTHORITIES}]);
         let secret = json!({"secretName": names::agent_secrets(cluster, true), "items": items});
         volumes.push(json!({"name": "authorities", "secret": secret}));
@@ -147,7 +166,7 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Value
         let name = security::certificate_name(request.cluster, true);
         env.push(json!({"name": "CONSUL_TLS_SERVER_NAME", "value": name}));
     }
-    if security::stages(request.cluster).acl > Stage::Disabled {
+    if is_for_cluster && security::stages(request.cluster).acl > Stage::Disabled {
         // A reference, so that only the Secret contains the token.
         let from = json!({"name": names::agent_secrets(cluster, true), "key": agent_files::TOKEN});
         env.push(json!({"name": "CONSUL_HTTP_TOKEN", "valueFrom": {"secretKeyRef": from}}));
@@ -180,7 +199,49 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Value
     if let Some(account) = account.and_then(|s3| s3.service_account_name.as_ref()) {
         template["spec"]["serviceAccountName"] = json!(account);
     }
+    if let Recipient::TemporaryServer(resources) = request.recipient {
+        add_temporary_server(&mut template["spec"], request.cluster, resources);
+    }
     template
+}
+
+/// Adds a server as a sidecar, which the kubelet stops when the agent's command has ended. It has no ACLs and gets every
+/// secret of the snapshot, so it listens on the loopback address alone. It knows no other agent.
+fn add_temporary_server(
+    pod: &mut Value,
+    cluster: &ConsulCluster,
+    resources: Option<&ResourceRequirements>,
+) {
+    let command = &pod["containers"][0];
+    let mut server = json!({
+        "name": "temporary-server",
+        "image": command["image"],
+        "restartPolicy": "Always",
+        "args": [
+            "agent",
+            "-server",
+            "-bootstrap-expect=1",
+            "-node=restore-test",
+            format!("-datacenter={}", cluster.spec.agent_datacenter()),
+            "-bind=127.0.0.1",
+            "-client=127.0.0.1",
+            format!("-data-dir={TEMPORARY_DATA}"),
+        ],
+        "volumeMounts": [{"name": "temporary-data", "mountPath": TEMPORARY_DATA}],
+        "securityContext": pods::container_security_context(),
+    });
+    for inherited in ["imagePullPolicy", "resources"] {
+        if let Some(value) = command.get(inherited) {
+            server[inherited] = value.clone();
+        }
+    }
+    if let Some(resources) = resources {
+        server["resources"] = json!(resources);
+    }
+    pod["initContainers"] = json!([server]);
+    if let Some(volumes) = pod["volumes"].as_array_mut() {
+        volumes.push(json!({"name": "temporary-data", "emptyDir": {}}));
+    }
 }
 
 /// The container of a Job, which runs the agent with these arguments and writes to [`REPORT`].
@@ -224,10 +285,13 @@ fn arguments(request: &JobRequest<'_>) -> Vec<String> {
     let mut all = vec![
         "snapshot".to_owned(),
         request.verb.to_owned(),
-        // The Service selects ready servers, which forward the request to the leader.
-        match security::has_https(request.cluster) {
-            true => format!("-http-addr=https://{name}.{namespace}.svc:{HTTPS_PORT}"),
-            false => format!("-http-addr={name}.{namespace}.svc:{}", names::HTTP_PORT),
+        match request.recipient {
+            Recipient::TemporaryServer(_) => format!("-http-addr=127.0.0.1:{}", names::HTTP_PORT),
+            // The Service selects ready servers, which forward the request to the leader.
+            Recipient::Cluster if security::has_https(request.cluster) => {
+                format!("-http-addr=https://{name}.{namespace}.svc:{HTTPS_PORT}")
+            }
+            Recipient::Cluster => format!("-http-addr={name}.{namespace}.svc:{}", names::HTTP_PORT),
         },
         format!("-report={REPORT}"),
     ];
@@ -256,6 +320,7 @@ mod tests {
                 schedule: None,
             },
             cluster,
+            recipient: Recipient::Cluster,
             image: "agent",
             location: &Location {
                 destination: Destination::default(),

@@ -280,9 +280,9 @@ pub(crate) fn last_line(text: &str) -> String {
 /// Why a pod does not start.
 fn problem(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
-    let waiting = status
-        .container_statuses
-        .iter()
+    // The other containers wait for the init containers without a reason of their own.
+    let waiting = (status.init_container_statuses.iter())
+        .chain(&status.container_statuses)
         .flatten()
         .find_map(|container| container.state.as_ref()?.waiting.as_ref());
     if let Some(waiting) = waiting {

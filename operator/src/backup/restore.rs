@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-use super::job::{self, JobOwner, JobRequest};
+use super::job::{self, JobOwner, JobRequest, Recipient};
 use super::job_status::JobStatus;
 use super::location::Location;
 use super::{Summary, conditions, not_ready_for_jobs, once, snapshot};
@@ -231,6 +231,7 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> (Summary, JobA
     let request = JobRequest {
         job_owner: job_owner(input.restore),
         cluster,
+        recipient: Recipient::Cluster,
         image,
         location: &location,
         verb: "restore",

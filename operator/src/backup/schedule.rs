@@ -106,7 +106,7 @@ fn scheduled_for(snapshot: &ConsulSnapshot) -> Option<Timestamp> {
     annotations.get(SCHEDULED_FOR)?.parse().ok()
 }
 
-fn phase(snapshot: &ConsulSnapshot) -> JobPhase {
+pub(super) fn phase(snapshot: &ConsulSnapshot) -> JobPhase {
     snapshot
         .status
         .as_ref()
@@ -119,12 +119,12 @@ fn completed_at(snapshot: &ConsulSnapshot) -> Option<Timestamp> {
     status.completion_time.as_ref().map(|time| time.0)
 }
 
-fn name(snapshot: &ConsulSnapshot) -> &str {
+pub(super) fn name(snapshot: &ConsulSnapshot) -> &str {
     snapshot.metadata.name.as_deref().unwrap_or_default()
 }
 
 /// Latest first.
-fn in_order(made: &[ConsulSnapshot]) -> Vec<&ConsulSnapshot> {
+pub(super) fn in_order(made: &[ConsulSnapshot]) -> Vec<&ConsulSnapshot> {
     let mut all: Vec<_> = made.iter().collect();
     all.sort_by(|a, b| {
         let key = |snapshot| (scheduled_for(snapshot), name(snapshot).to_owned());

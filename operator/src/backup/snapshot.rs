@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use super::job::{self, JobOwner, JobRequest};
+use super::job::{self, JobOwner, JobRequest, Recipient};
 use super::job_status::JobStatus;
 use super::location::Location;
 use super::{SCHEDULE, Summary, conditions, hibernates, not_ready_for_jobs, once};
@@ -241,6 +241,7 @@ fn absent(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> (Summary, Job
     let request = JobRequest {
         job_owner: job_owner(input.snapshot),
         cluster,
+        recipient: Recipient::Cluster,
         image,
         location: &location,
         verb: "save",

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
 use k8s_openapi::jiff::Timestamp;
@@ -21,6 +22,7 @@ use serde_json::{Value, json};
 use super::{Metrics, ObjectMetadata, objects_in, publish, run_until};
 use crate::backup::job::JobOwner;
 use crate::backup::job_status::{self, JobStatus};
+use crate::backup::restore_test::applies as has_restore_tests;
 use crate::backup::{
     JOB, SCHEDULE, SCHEDULE_UID, hibernates, job, once, restore, schedule, snapshot,
 };
@@ -33,6 +35,7 @@ use crate::driver::kube::{Error, Shared, foreign_service, patch_params, pod_refu
 use crate::problem::Problem;
 
 mod records;
+mod restore_test;
 
 /// Maximum number of concurrent reconciliations of each kind.
 const CONCURRENCY: u16 = 8;
@@ -327,7 +330,7 @@ impl Worker {
             .made(namespace, found.metadata.uid.as_deref().unwrap_or_default())
             .await?;
         let cluster = self.cluster(namespace, &found.spec.cluster).await?;
-        let decision = schedule::decide(&schedule::Input {
+        let mut decision = schedule::decide(&schedule::Input {
             schedule: &found,
             made: &made,
             hibernated: cluster.as_ref().is_some_and(hibernates),
@@ -339,6 +342,11 @@ impl Worker {
         }
         self.forget(&self.api(namespace), namespace, &decision.forget)
             .await?;
+        if has_restore_tests(&found) {
+            self.test_restore(&found, &made, cluster.as_ref(), &mut decision)
+                .boxed()
+                .await?;
+        }
         self.metrics.schedule(namespace, &found, &decision.status);
         if found.status.as_ref() != Some(&decision.status) {
             let mut changed = found;
@@ -445,16 +453,27 @@ impl Worker {
     async fn job(&self, namespace: &str, job_owner: &JobOwner<'_>) -> Result<JobStatus, Error> {
         let name = job::name(job_owner);
         let job = self.api::<Job>(namespace).get_opt(&name).await?;
-        let pods = match &job {
+        self.status_of(namespace, job_owner, job.as_ref()).await
+    }
+
+    /// State of a Job that was read.
+    async fn status_of(
+        &self,
+        namespace: &str,
+        job_owner: &JobOwner<'_>,
+        job: Option<&Job>,
+    ) -> Result<JobStatus, Error> {
+        let name = job::name(job_owner);
+        let pods = match job {
             Some(_) => {
                 let with = ListParams::default().labels(&format!("job-name={name}"));
                 self.api::<Pod>(namespace).list(&with).await?.items
             }
             None => Vec::new(),
         };
-        let mut status = job_status::read(job.as_ref(), &pods, job_owner.uid);
+        let mut status = job_status::read(job, &pods, job_owner.uid);
         if let (JobStatus::Running { problem, .. }, Some(job), true) =
-            (&mut status, &job, pods.is_empty())
+            (&mut status, job, pods.is_empty())
         {
             *problem = match self.missing_account(namespace, job).await? {
                 Some(problem) => Some(problem),

@@ -65,7 +65,7 @@ const CLUSTER_GAUGES: [(&str, &str); 11] = [
 ];
 
 /// The same of a schedule.
-const SCHEDULE_GAUGES: [(&str, &str); 4] = [
+const SCHEDULE_GAUGES: [(&str, &str); 6] = [
     (
         "operator_backup_last_success_timestamp_seconds",
         "Time of a schedule's latest verified snapshot; 0 before the first one.",
@@ -81,6 +81,14 @@ const SCHEDULE_GAUGES: [(&str, &str); 4] = [
     (
         "operator_backup_kept",
         "Number of verified snapshots of a schedule.",
+    ),
+    (
+        "operator_backup_restore_test_last_success_timestamp_seconds",
+        "Time of the latest successful restore test of a schedule that has tests; 0 before the first one.",
+    ),
+    (
+        "operator_backup_restore_test_failures",
+        "Failed restore tests of a schedule since the latest successful one.",
     ),
 ];
 
@@ -339,7 +347,7 @@ impl Metrics {
         status: &ConsulSnapshotScheduleStatus,
     ) {
         let name = schedule.metadata.name.clone().unwrap_or_default();
-        let all = vec![
+        let mut all = vec![
             (
                 "operator_backup_last_success_timestamp_seconds",
                 seconds(status.last_success_time.as_ref()),
@@ -351,6 +359,18 @@ impl Metrics {
             ("operator_backup_failures", f64::from(status.failures)),
             ("operator_backup_kept", f64::from(status.kept)),
         ];
+        if let Some(test) = &status.restore_test {
+            all.extend([
+                (
+                    "operator_backup_restore_test_last_success_timestamp_seconds",
+                    seconds(test.last_success_time.as_ref()),
+                ),
+                (
+                    "operator_backup_restore_test_failures",
+                    f64::from(test.failures),
+                ),
+            ]);
+        }
         let cluster = schedule.spec.cluster.clone();
         let place = (namespace.to_owned(), name);
         self.resources().schedules.insert(place, (cluster, all));
@@ -486,7 +506,11 @@ mod tests {
             )
             .unwrap(),
         );
-        metrics.schedule("n", &schedule, &ConsulSnapshotScheduleStatus::default());
+        let status = ConsulSnapshotScheduleStatus {
+            restore_test: Some(crate::crd::RestoreTestStatus::default()),
+            ..ConsulSnapshotScheduleStatus::default()
+        };
+        metrics.schedule("n", &schedule, &status);
         metrics.backup_ended(true);
         let text = metrics.text(false);
         let known = Metrics::names();
@@ -496,6 +520,7 @@ mod tests {
             .map(|line| line.split(['{', ' ']).next().unwrap());
         let named: std::collections::BTreeSet<_> = named.collect();
         assert!(named.contains("operator_backup_kept"));
+        assert!(named.contains("operator_backup_restore_test_failures"));
         assert!(named.contains("operator_backups_total"));
         for name in named {
             assert!(known.iter().any(|known| known == name), "{name}");

@@ -218,6 +218,7 @@ pub struct ConsulSnapshotStatus {
     printcolumn(name = "Last-Success", type_ = "date", json_path = ".status.lastSuccessTime"),
     printcolumn(name = "Next", type_ = "string", json_path = ".status.nextTime"),
     printcolumn(name = "Kept", type_ = "integer", json_path = ".status.kept"),
+    printcolumn(name = "Restore-Tested", type_ = "date", json_path = ".status.restoreTest.lastSuccessTime"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must have at most 40 characters, because snapshot names contain it")
 )]
@@ -248,6 +249,50 @@ pub struct ConsulSnapshotScheduleSpec {
     /// CPU and memory of the pods that take the snapshots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
+    /// Restore the newest snapshot into a temporary server, to prove that it can be restored. `{}`
+    /// tests every snapshot. Default: no tests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_test: Option<RestoreTest>,
+}
+
+/// Settings of the restore tests of a schedule. A test never contacts the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RestoreTest {
+    /// Minimum time in hours from a successful test to the next one: 0 to 168. Default: 0.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = 168))]
+    pub min_interval_hours: i32,
+    /// CPU and memory of the temporary server. Default: `resources` of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<ResourceRequirements>,
+}
+
+/// Progress and results of the restore tests of a schedule.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreTestStatus {
+    /// Phase of the latest test.
+    #[serde(default)]
+    pub phase: JobPhase,
+    /// Name of the snapshot of the latest test.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub snapshot: Option<String>,
+    /// Progress, result or error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32768))]
+    pub message: Option<String>,
+    /// Name of the latest snapshot that was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub last_success: Option<String>,
+    /// Time when it was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_success_time: Option<Time>,
+    /// Number of failed tests since then.
+    #[serde(default)]
+    pub failures: i32,
 }
 
 /// Retention of the snapshots of a schedule. Old snapshots are only deleted after a newer one is
@@ -312,6 +357,9 @@ pub struct ConsulSnapshotScheduleStatus {
     /// Number of failed snapshots since the last successful one. At most 10 are kept.
     #[serde(default)]
     pub failures: i32,
+    /// Results of `spec.restoreTest`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_test: Option<RestoreTestStatus>,
     /// Conditions `Ready`, `Reconciling` and `Stalled`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]

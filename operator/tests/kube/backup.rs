@@ -1,6 +1,7 @@
 //! Snapshots, schedules and restores against the Kubernetes in memory. The termination message of a
 //! pod stands for the work of its Job.
 
+mod restore_tests;
 mod restores;
 
 use std::sync::{Arc, Mutex};
