@@ -4,6 +4,7 @@
 mod addresses;
 mod answers;
 mod federation;
+mod safety_snapshot;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,6 +17,7 @@ pub use addresses::Addresses;
 pub(crate) use answers::live_settings;
 pub use answers::{Unreadable, answers, tls_files};
 pub use federation::{Datacenter, Federation, Replication};
+pub use safety_snapshot::{SafetySnapshot, SafetySnapshotState};
 
 /// Everything that the planner knows, observed at one moment. `operator plan --observed` reads the
 /// same format.
@@ -43,6 +45,9 @@ pub struct Observed {
     /// a hibernation, which waits for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
+    /// The snapshot that a change of the image or a scale-down waits for. Absent once it is verified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub safety_snapshot: Option<SafetySnapshot>,
     /// Copy of the data that `spec.bootstrap.from` asks for. Of no meaning without that field.
     #[serde(default, skip_serializing_if = "CopyState::is_due")]
     pub copy: CopyState,

@@ -23,6 +23,7 @@ mod recovery;
 mod refusal;
 mod reload;
 pub mod safety;
+mod safety_snapshot;
 mod step;
 mod text;
 
@@ -47,7 +48,7 @@ pub const MAX_SERVERS_DOWN: usize = 1;
 
 /// The stages in order of priority; the first one with a step wins. Stages that restore a cluster
 /// come before those that could weaken it, so no server is stopped while anything else is broken.
-const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 34] = [
+const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 35] = [
     hibernation::rest,
     foreign_volumes::decide,
     bootstrap::form,
@@ -69,6 +70,7 @@ const STAGES: [fn(&ClusterState<'_>) -> Option<Step>; 34] = [
     heal::verify,
     bootstrap::rotate,
     reconfigure::scale_up,
+    safety_snapshot::take,
     reconfigure::scale_down,
     bootstrap::settle,
     reconfigure::resize,

@@ -110,6 +110,7 @@ impl Blocks {
             | Step::Reload { .. }
             | Step::SetMinQuorum { .. }
             | Step::StartCopy { .. }
+            | Step::TakeSnapshot { .. }
             | Step::EndHibernation
             | Step::StopCopies { .. }
             | Step::Hibernated { .. }

@@ -273,6 +273,7 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
             Phase::Adopting
         }
         Step::RecoverQuorum(_) => Phase::Healing,
+        Step::TakeSnapshot { .. } | Step::Wait(Waiting::Snapshot { .. }) => Phase::Updating,
         Step::StartServers(_) | Step::RemoveServer { .. } | Step::ForgetServer { .. } => {
             Phase::Scaling
         }

@@ -567,6 +567,7 @@ fn observed() -> impl Strategy<Value = Observed> {
     all.prop_map(
         |(bootstrap, servers, clients, image_check, hibernation, backup, copy)| Observed {
             foreign_volumes: None,
+            safety_snapshot: None,
             clients_refused: false,
             federation: operator::observe::Federation::default(),
             addresses: operator::observe::Addresses::default(),

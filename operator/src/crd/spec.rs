@@ -242,6 +242,11 @@ pub struct UpdatePolicy {
     // release 0.1.0 refuse fields that they do not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check_image: Option<bool>,
+    /// Take a snapshot before the servers change to another image, and before they are scaled down.
+    /// Only if the cluster has a ConsulSnapshotSchedule that is not suspended, whose destination it
+    /// uses. Default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_before_change: Option<bool>,
 }
 
 impl UpdatePolicy {
@@ -263,6 +268,7 @@ impl Default for UpdatePolicy {
             max_lag: default_max_lag(),
             pause_before: None,
             check_image: None,
+            snapshot_before_change: None,
         }
     }
 }

@@ -29,6 +29,7 @@ mod read;
 mod recovery;
 mod reload;
 mod resize;
+mod safety_snapshot;
 mod security;
 mod services;
 pub(crate) mod steady_check;
@@ -458,6 +459,7 @@ impl Driver for Kube {
                 .observed(&self.cluster, &self.desired, answers, now)
         };
         self.add_addresses(&mut observed);
+        observed.safety_snapshot = self.observe_safety_snapshot().await?;
         observed.federation = self.observe_federation(&observed).await;
         Ok(observed)
     }

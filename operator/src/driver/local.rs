@@ -404,6 +404,8 @@ impl Driver for Local {
             // Local agents have neither an image nor resources of their own, and `operator local up`
             // refuses spec.bootstrap.from.
             Step::CheckImage { .. } | Step::Resize { .. } | Step::StartCopy { .. } => {}
+            // Local clusters have no schedules.
+            Step::TakeSnapshot { .. } => {}
             // Local agents have no volumes, and `operator local up` refuses a copied directory.
             Step::StopCopies { .. } | Step::CloneVolumes { .. } | Step::MoveVolumes { .. } => {}
             Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {}

@@ -16,6 +16,8 @@ pub fn overdue(waiting: &Waiting, waited: Duration, observed: &Observed) -> Opti
         | Waiting::Backup(_)
         | Waiting::Copy { .. }
         | Waiting::ImageCheck(_) => return None,
+        Waiting::Snapshot { problem, .. } if problem.is_empty() => return None,
+        Waiting::Snapshot { .. } => 2,
         Waiting::Token { .. } => 1,
         Waiting::Answer(_)
         | Waiting::Exit(_)

@@ -201,6 +201,11 @@ pub enum Step {
         /// URL of the other cluster.
         from: String,
     },
+    /// Create the snapshot that comes before a change of the image or a scale-down.
+    TakeSnapshot {
+        /// Name of the `ConsulSnapshot`.
+        name: String,
+    },
     /// Start clients.
     StartClients(Vec<Launch>),
     /// Let a client leave that is no longer in the spec or has an outdated configuration.
@@ -306,6 +311,13 @@ pub enum Waiting {
     },
     /// This snapshot or restore is running, and the agents are stopped after it.
     Backup(String),
+    /// The snapshot before a change of the image or a scale-down is being taken.
+    Snapshot {
+        /// Name of the `ConsulSnapshot`.
+        name: String,
+        /// Why it makes no progress. Empty if no problem is known.
+        problem: String,
+    },
     /// The data of another cluster is being copied.
     Copy {
         /// URL of the other cluster.
@@ -406,6 +418,13 @@ pub enum Stall {
         /// URL of the other cluster.
         from: String,
         /// What is wrong, in the words of the platform or the agent.
+        error: String,
+    },
+    /// The snapshot before a change of the image or a scale-down has failed.
+    SnapshotFailed {
+        /// Name of the `ConsulSnapshot`.
+        name: String,
+        /// Its error.
         error: String,
     },
     /// An agent was started and does not come up.

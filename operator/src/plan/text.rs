@@ -143,6 +143,9 @@ impl Display for Step {
                 f,
                 "copy the data of the cluster at {from}, as spec.bootstrap.from requests"
             ),
+            Step::TakeSnapshot { name } => {
+                write!(f, "take the snapshot {name} before the servers are changed")
+            }
             Step::StartClients(launches) => write!(f, "start client {}", names(launches)),
             Step::StopClient { client } => write!(f, "client {client} leaves"),
             Step::StopClients => f.write_str("all clients leave, because spec.hibernate is true"),

@@ -421,6 +421,7 @@ impl Fake {
             Step::Reload { agents } => panic!("{agents:?} have no live settings here"),
             Step::Resize { server } => panic!("{server} has no resources here"),
             Step::StartCopy { from } => panic!("nobody asks for the data of {from} here"),
+            Step::TakeSnapshot { name } => panic!("nobody asks for the snapshot {name} here"),
             Step::CheckImage { image } => {
                 let check = self.image_check.as_mut();
                 let check = check.filter(|check| check.image == *image);

@@ -22,6 +22,7 @@ mod problems;
 mod recovery;
 mod reload;
 mod resize;
+mod safety_snapshot;
 mod security;
 mod services;
 mod simulation;

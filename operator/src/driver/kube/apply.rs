@@ -42,6 +42,7 @@ impl Kube {
             }
             Step::CheckImage { image } => self.start_image_check(image).await,
             Step::StartCopy { from: _ } => self.start_copy().await,
+            Step::TakeSnapshot { name } => self.take_safety_snapshot(name).await,
             Step::ReplaceServer { server } => self.replace(server).await,
             Step::StopUnformed { server: _ } => self.stop_unformed().await,
             Step::RepairSecondBootstrap { server, cluster } => {

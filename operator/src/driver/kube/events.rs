@@ -263,6 +263,7 @@ pub(crate) fn step(step: &Step, observed: &Observed) -> Option<ClusterEvent> {
         Step::Reload { .. } => "Reload",
         Step::SetMinQuorum { .. } => "SetMinQuorum",
         Step::StartCopy { .. } => "StartCopy",
+        Step::TakeSnapshot { .. } => "TakeSnapshot",
         Step::StartClients(_) => "StartClients",
         Step::StopClient { .. } => "StopClient",
         Step::StopClients => "StopClients",

@@ -79,6 +79,9 @@ pub fn explain(step: &Step) -> &'static str {
         Step::StartCopy { .. } => {
             "all servers are healthy, and the data has not been copied yet; nothing is written to the other cluster"
         }
+        Step::TakeSnapshot { .. } => {
+            "another image or fewer servers are next, and the cluster has a schedule with a destination"
+        }
         Step::StartClients(_) => {
             "the manual bootstrap is complete: the first server is back, and none runs with -bootstrap"
         }
@@ -130,6 +133,7 @@ fn wait(waiting: &Waiting) -> &'static str {
             "a new secondary datacenter is ready when its federation is verified"
         }
         Waiting::Address(_) => "a server advertises its external address from its start",
+        Waiting::Snapshot { .. } => "the change begins when the snapshot is verified",
         Waiting::Backup(_) => "it needs the cluster until it is complete",
         Waiting::Copy { .. } => "the cluster is ready for applications when it has all the data",
         Waiting::Hibernation(_) => {

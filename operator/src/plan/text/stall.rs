@@ -35,6 +35,7 @@ impl Stall {
             Stall::Overdue { .. } => "Overdue",
             Stall::ImageRefused { .. } => "ImageRefused",
             Stall::CopyFailed { .. } => "CopyFailed",
+            Stall::SnapshotFailed { .. } => "SnapshotFailed",
             Stall::Refused { .. } => "Refused",
         }
     }
@@ -208,6 +209,12 @@ impl Display for Cause<'_> {
                 "the data of the cluster at {from} could not be copied: {error}; the copy is \
                  retried every few minutes, and immediately after a change to \
                  spec.bootstrap.from; remove that field to continue without the data"
+            ),
+            Stall::SnapshotFailed { name, error } => write!(
+                f,
+                "the servers are not changed, because the snapshot before that failed: {error}; \
+                 delete ConsulSnapshot {name} to try again, or set \
+                 spec.updatePolicy.snapshotBeforeChange to false to continue without it"
             ),
             Stall::Stuck { agent, error } => write!(f, "{agent} does not start: {error}"),
             Stall::NodeLost { server, remedy } => write!(f, "{server} is lost: {remedy}"),

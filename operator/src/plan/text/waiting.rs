@@ -45,6 +45,9 @@ impl Waiting {
                 "check the controller of the load balancers, or change spec.externalAccess"
             }
             Waiting::Resize { .. } => "free up resources on its node, or revert spec.resources",
+            Waiting::Snapshot { .. } => {
+                "remove the cause, or set spec.updatePolicy.snapshotBeforeChange to false to continue without the snapshot"
+            }
             Waiting::Replication { .. } => "check its disk and network, and read its log",
             Waiting::Unsafe(_)
             | Waiting::Paused
@@ -97,6 +100,12 @@ impl Display for Waiting {
             }
             Waiting::Backup(name) => {
                 write!(f, "{name} is running, and the agents are stopped after it")
+            }
+            Waiting::Snapshot { name, problem } if problem.is_empty() => {
+                write!(f, "the snapshot {name} is being taken")
+            }
+            Waiting::Snapshot { name, problem } => {
+                write!(f, "the snapshot {name} is not taken yet: {problem}")
             }
             Waiting::Copy { from, problem } => {
                 write!(f, "the data of the cluster at {from} is being copied")?;

@@ -1,0 +1,39 @@
+//! A snapshot is taken before the first server changes to another image or is removed.
+
+use super::cluster_state::ClusterState;
+use super::{Slot, Stall, Step, Waiting, reconfigure, reload};
+use crate::observe::{SafetySnapshot, SafetySnapshotState};
+
+/// Takes the place of the step that would begin the change. So it comes after every repair, after
+/// `updatePolicy.pauseBefore`, and when the snapshot misses the fewest writes.
+pub(super) fn take(state: &ClusterState<'_>) -> Option<Step> {
+    let SafetySnapshot {
+        name,
+        state: progress,
+    } = state.observed.safety_snapshot.clone()?;
+    if !state.bootstrapped() || !begins_change(state) {
+        return None;
+    }
+    let held = match progress {
+        SafetySnapshotState::Due => return Some(Step::TakeSnapshot { name }),
+        SafetySnapshotState::Running(problem) => Step::Wait(Waiting::Snapshot { name, problem }),
+        SafetySnapshotState::Failed(error) => Step::Stalled(Stall::SnapshotFailed { name, error }),
+    };
+    // These stop nobody, and more memory may be what the snapshot needs.
+    let harmless = reconfigure::resize(state).or_else(|| reload::reload(state));
+    Some(harmless.unwrap_or(held))
+}
+
+/// Whether the next step acts on a healthy server. The removal of one that is dead or silent is a repair.
+fn begins_change(state: &ClusterState<'_>) -> bool {
+    let is_silent = |slot: &Slot| {
+        let agent = state.server(slot);
+        agent.running().is_some() && agent.answers.is_none()
+    };
+    let next = reconfigure::scale_down(state).or_else(|| reconfigure::roll(state));
+    let acts = !matches!(
+        next,
+        None | Some(Step::Wait(_) | Step::Stalled(_) | Step::ForgetServer { .. })
+    );
+    acts && !state.slots().iter().any(is_silent)
+}
