@@ -6,11 +6,14 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ConsulClusterSpec, Invalid, ServiceOptions, ServiceType};
+use super::{ConsulClusterSpec, Invalid, ServiceOptions, ServiceType, TrafficPolicy};
 
 const BALANCER_RULE: &str = "self.type == 'LoadBalancer' || !(has(self.annotations) || has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))";
 const BALANCER_MESSAGE: &str =
     "annotations, loadBalancerClass and loadBalancerSourceRanges need type: LoadBalancer";
+
+const TRAFFIC_RULE: &str = "self.type == 'LoadBalancer' || !has(self.externalTrafficPolicy)";
+const TRAFFIC_MESSAGE: &str = "externalTrafficPolicy needs type: LoadBalancer";
 
 const PORT_RULE: &str = "!(self in [8300, 8301, 8302, 8500, 8501, 8600])";
 const PORT_MESSAGE: &str = "clientGossipPort must not be a port that agents already use (8300, 8301, 8302, 8500, 8501, 8600): choose another one, such as 8303";
@@ -34,7 +37,10 @@ const CLIENT_GOSSIP_PORT: u16 = 8303;
 /// Addresses of the servers for agents and datacenters that have no route to pod addresses.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new(BALANCER_RULE).message(BALANCER_MESSAGE))]
+#[x_kube(
+    validation = Rule::new(BALANCER_RULE).message(BALANCER_MESSAGE),
+    validation = Rule::new(TRAFFIC_RULE).message(TRAFFIC_MESSAGE)
+)]
 pub struct ExternalAccess {
     /// `HostPort`: each server has the ports 8300 to 8302 of its Kubernetes node, so it needs a node of
     /// its own and the Pod Security level `privileged`. `LoadBalancer`: each server has a Service
@@ -73,6 +79,10 @@ pub struct ExternalAccess {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 64)))]
     pub load_balancer_source_ranges: Vec<String>,
+    /// As `service.externalTrafficPolicy`: `Local` keeps the addresses of the machines, and saves a
+    /// hop. Only for type `LoadBalancer`. Default: `Cluster`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<TrafficPolicy>,
 }
 
 /// A DNS name without wildcard, an IPv4 address or an IPv6 address.
@@ -102,6 +112,7 @@ impl ExternalAccess {
             annotations: self.annotations.clone(),
             load_balancer_class: self.load_balancer_class.clone(),
             load_balancer_source_ranges: self.load_balancer_source_ranges.clone(),
+            external_traffic_policy: self.external_traffic_policy,
             ..ServiceOptions::default()
         })
     }
@@ -123,6 +134,10 @@ pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
         "spec.externalAccess",
         &[
             (for_balancer && access.service().is_none(), BALANCER_MESSAGE),
+            (
+                access.external_traffic_policy.is_some() && access.service().is_none(),
+                TRAFFIC_MESSAGE,
+            ),
             (is_used, PORT_MESSAGE),
             (access.agents && spec.clients > 0, CLIENTS_MESSAGE),
             (access.agents && spec.network_policy, POLICY_MESSAGE),

@@ -66,6 +66,11 @@ fn settings_that_would_cut_off_agents_are_refused_with_a_remedy() {
         ),
         (
             None,
+            access(json!({"type": "HostPort", "externalTrafficPolicy": "Local"})),
+            "externalTrafficPolicy needs type: LoadBalancer",
+        ),
+        (
+            None,
             access(json!({"type": "HostPort", "loadBalancerClass": "a"})),
             "need type: LoadBalancer",
         ),

@@ -202,3 +202,40 @@ fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
         Kube::secure_path(&env.namespace, "c-server-0", path, &token)
     });
 }
+
+#[test]
+#[ignore = "make test-all"]
+fn a_load_balancer_carries_hundreds_of_connections_from_one_address() {
+    let machine = Machine::start();
+    let env = TestEnv::new("one-address");
+    let _balancers = LoadBalancers::start(&env);
+    let access = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local"});
+    // The connections of this test say nothing.
+    let config = json!({"limits": {"rpc_handshake_timeout": "10m"}});
+    let spec = json!({"servers": 1, "externalAccess": access, "config": config});
+    env.apply("c", with_security(spec));
+    env.wait_ready("c");
+    let service = env
+        .kube
+        .get(&Resource::SERVICES.one(&env.namespace, "c-server-0"));
+    let service = service.expect("a Service");
+    assert_eq!(service["spec"]["externalTrafficPolicy"], "Local");
+
+    // The machine's route leads to one node, which need not be the server's.
+    patch(
+        &env,
+        &json!({"spec": {"externalAccess": {"externalTrafficPolicy": "Cluster"}}}),
+    );
+    let address = text(&service["status"]["loadBalancer"]["ingress"][0]["ip"]);
+    // `read` fails with a code above 128 while a connection is open and silent.
+    let script = format!(
+        "for _ in {{1..200}}; do exec {{last}}<>/dev/tcp/{address}/8300 || exit; done; read -t 2 -u $last; (($? > 128))"
+    );
+    wait_for("the last connection stays open", || {
+        tests::run_command(
+            machine
+                .command("timeout")
+                .args(["60", "bash", "-c", &script]),
+        )
+    });
+}

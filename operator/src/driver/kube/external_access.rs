@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::{ConfigMap, LoadBalancerIngress, PodSpec, Service};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::objects::{self, Kind, Object, Pools, replica_count};
 use super::observe::KubeObjects;
@@ -120,7 +120,7 @@ impl Balancers {
                 }
                 // A load balancer that is being replaced may get its address back.
                 if let Some(address) = current.or(kept) {
-                    found.add(ordinal, address, recorded, user);
+                    found.add(cluster, ordinal, address, recorded, user);
                 }
             }
         }
@@ -149,11 +149,18 @@ impl Balancers {
     }
 
     /// Adds the address of a server. `user` is the UID of its pod, if that advertises the recorded one.
-    fn add(&mut self, ordinal: usize, address: IpAddr, recorded: &Data, user: Option<String>) {
+    fn add(
+        &mut self,
+        cluster: &ConsulCluster,
+        ordinal: usize,
+        address: IpAddr,
+        recorded: &Data,
+        user: Option<String>,
+    ) {
         let before = recorded_address(recorded, ordinal);
         for pools in Pools::ALL {
-            let file = json!({pools.key(): address});
-            self.data.insert(pools.file(ordinal), file.to_string());
+            let file = pools.settings(cluster, address);
+            self.data.insert(pools.file(ordinal), file);
         }
         let key = former_pod_key(ordinal);
         let has_changed = before.is_some_and(|before| before != address);

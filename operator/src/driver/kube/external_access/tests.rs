@@ -1,4 +1,5 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
+use serde_json::json;
 
 use super::*;
 
@@ -60,6 +61,26 @@ fn servers_wait_for_an_ip_address() {
     assert!(named.to_string().contains("type: HostPort"), "{named}");
     assert!(pending.object.ends_with("demo-server-2"), "{pending}");
     assert!(named.blocks.servers() && pending.blocks.servers());
+}
+
+#[test]
+fn machines_behind_a_load_balancer_share_no_limit_unless_the_spec_has_one() {
+    let limits = |more: &str| {
+        let cluster = cluster(&format!(
+            "{{externalAccess: {{type: LoadBalancer}}, {more}}}"
+        ));
+        let (objects, found) = (KubeObjects::default(), with_addresses(&[1]));
+        let data = Balancers::new(&cluster, &objects, &found, &Data::new()).data;
+        let mut file: Value = serde_json::from_str(&data["lan-0.json"]).unwrap();
+        file["limits"].take()
+    };
+    assert_eq!(limits(""), json!({"rpc_max_conns_per_client": 0}));
+    for own in [
+        "config: {limits: {rpc_max_conns_per_client: 7}}",
+        "extraArgs: ['-hcl=limits { rpc_max_conns_per_client = 7 }']",
+    ] {
+        assert_eq!(limits(own), Value::Null, "{own}");
+    }
 }
 
 #[test]

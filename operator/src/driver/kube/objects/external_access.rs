@@ -2,6 +2,7 @@
 //! balancers.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::{Value, json};
@@ -10,6 +11,7 @@ use super::pod_template::{PodRole, push};
 use super::services::set_options;
 use super::support::port;
 use super::{Kind, Object, names, own_name};
+use crate::agent_config::{configurations, field};
 use crate::crd::{ConsulCluster, ExternalAccess, ExternalAccessType, ServiceOptions};
 use crate::driver::kube::pod_status;
 use crate::security;
@@ -51,7 +53,26 @@ impl Pools {
         }
     }
 
-    /// The key in that file.
+    /// The content of that file.
+    ///
+    /// Behind a load balancer, all machines may have the address of one node or proxy, so the limit of
+    /// connections from one address is off unless the spec has one. The limit of all connections
+    /// stays. In this file, the setting takes effect at a server's next start and causes none.
+    pub(crate) fn settings(self, cluster: &ConsulCluster, address: IpAddr) -> String {
+        const LIMIT: &str = "rpc_max_conns_per_client";
+        let has_limit = |config: &Value| {
+            field(config, "limits")
+                .and_then(|all| field(all, LIMIT))
+                .is_some()
+        };
+        let mut file = json!({self.key(): address});
+        if !configurations(&cluster.spec).iter().any(has_limit) {
+            file["limits"] = json!({LIMIT: 0});
+        }
+        file.to_string()
+    }
+
+    /// The key of the address in that file.
     pub(crate) fn key(self) -> &'static str {
         match self {
             Pools::LanAndWan => "advertise_addr",
