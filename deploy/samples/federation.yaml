@@ -1,6 +1,9 @@
 # Two datacenters. Each belongs in a Kubernetes cluster of its own: apply `east` in one, export the Secret
 #   kubectl consulcluster federation-secret east --datacenter west | kubectl --context west apply -f -
 # and apply `west` in the other.
+#
+# The load balancers need IP addresses, and must carry TCP and UDP. On EKS and most GKE clusters, use `type: HostPort`
+# instead: docs/operate/datacenters.md.
 apiVersion: consulcluster.dev/v1alpha1
 kind: ConsulCluster
 metadata:
