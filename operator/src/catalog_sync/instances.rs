@@ -177,6 +177,7 @@ fn node_ports(
         match address {
             Some(address) => all.push(Instance {
                 address: address.clone(),
+                endpoint: Some(Arc::clone(endpoint)),
                 is_ready: Some(endpoint.is_ready),
                 ..Instance::new(template, &endpoint.address, ports)
             }),

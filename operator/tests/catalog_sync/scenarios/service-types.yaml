@@ -113,7 +113,7 @@ expect:
   instances:
     - lb-shop 10.0.0.1:8080 passing
 ---
-fact: A NodePort instance has the address of its node and the ID of its pod.
+fact: A NodePort instance has the address of its node, and the ID and meta of its pod.
 spec: {toConsul: {}}
 kubernetes:
   - kind: Service
@@ -125,7 +125,7 @@ kubernetes:
     addressType: IPv4
     ports: [{port: 8080}]
     endpoints:
-      - {addresses: [10.0.0.1], nodeName: n1}
+      - {addresses: [10.0.0.1], nodeName: n1, zone: a, targetRef: {kind: Pod, name: web-1}}
       - {addresses: [10.0.0.2], nodeName: n2, conditions: {ready: false}}
   - {kind: Node, metadata: {name: n1}, status: {addresses: [{type: InternalIP, address: 172.16.0.1}, {type: ExternalIP, address: 192.0.2.1}]}}
   - {kind: Node, metadata: {name: n2}, status: {addresses: [{type: InternalIP, address: 172.16.0.2}]}}
@@ -134,7 +134,9 @@ expect:
     - web-shop 172.16.0.2:30080 critical
     - web-shop 192.0.2.1:30080 passing
   fields:
-    web-shop-eb33e6c8b9a8: {Address: 192.0.2.1}
+    web-shop-eb33e6c8b9a8:
+      Address: 192.0.2.1
+      Meta: {external-k8s-ref-kind: Pod, external-k8s-ref-name: web-1, external-k8s-node-name: n1, external-k8s-topology-zone: a}
 ---
 fact: ExternalOnly leaves out nodes without an external address.
 spec: {toConsul: {nodePortAddress: ExternalOnly}}
