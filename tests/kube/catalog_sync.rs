@@ -229,6 +229,14 @@ fn services_and_the_catalog_follow_each_other_until_the_sync_is_turned_off() {
     );
     consul.register("db", &address, 8080, "critical");
     wait_field(&env, &slice, "", Value::Null);
+    consul.register("db", "fd00::1", 8080, "passing");
+    let service = Resource::SERVICES.one(namespace, "db");
+    wait_field(
+        &env,
+        &service,
+        "/spec/ipFamilyPolicy",
+        json!("PreferDualStack"),
+    );
 
     let cluster = Resource::CLUSTERS.one(namespace, "c");
     wait_field(

@@ -344,10 +344,18 @@ impl Planner {
             .and_then(LiveService::port)
             .filter(|port| ports.contains(port));
         let fixed = self.settings.port.and_then(|port| u16::try_from(port).ok());
-        Ok(ServiceContent::cluster_ip(
-            fixed.or(current).unwrap_or(*lowest),
-            tags,
-        ))
+        let content = ServiceContent::cluster_ip(fixed.or(current).unwrap_or(*lowest), tags);
+        // Only on demand, because a cluster IP without endpoints refuses connections. The first
+        // address family of the Kubernetes cluster is known once the Service exists.
+        let backends = entry.backends.iter();
+        let families =
+            backends.filter_map(|backend| endpoint_address(&backend.address).map(family));
+        Ok(
+            match live.is_some_and(|live| live.needs_dual_stack(families)) {
+                true => content.dual_stack(),
+                false => content,
+            },
+        )
     }
 
     /// The slices of a Service by name. All endpoints of one have the same address family and port.
@@ -363,9 +371,8 @@ impl Planner {
             match endpoint_address(&backend.address).filter(|_| backend.port != 0) {
                 None => drop(unusable.insert((&backend.address, backend.port))),
                 Some(address) if backend.is_healthy => {
-                    let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
                     groups
-                        .entry((family, backend.port))
+                        .entry((family(address), backend.port))
                         .or_default()
                         .insert(address);
                 }
@@ -388,6 +395,11 @@ impl Planner {
         }
         all
     }
+}
+
+/// The address family, as Kubernetes names it.
+fn family(address: IpAddr) -> &'static str {
+    if address.is_ipv4() { "IPv4" } else { "IPv6" }
 }
 
 /// The address, if the API server takes it for an endpoint.

@@ -36,6 +36,8 @@ pub struct LiveService {
     pub(super) is_terminating: bool,
     /// None if it has a form that no sync gives it.
     content: Option<ServiceContent>,
+    /// The address families of its cluster IPs.
+    families: Vec<String>,
 }
 
 /// An EndpointSlice that exists.
@@ -56,6 +58,8 @@ pub(super) struct ServiceContent {
     external_name: Option<String>,
     port: Option<u16>,
     tags: Option<String>,
+    /// Whether it asks for a cluster IP of each address family.
+    is_dual_stack: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,7 +102,11 @@ impl LiveService {
                     tags,
                 )),
                 (Some("ClusterIP"), [port]) if port.name.as_deref() == Some(PORT_NAME) => {
-                    Some(ServiceContent::cluster_ip(port.port.try_into().ok()?, tags))
+                    let policy = spec.ip_family_policy.as_deref();
+                    Some(ServiceContent {
+                        is_dual_stack: policy.is_some_and(|policy| policy != "SingleStack"),
+                        ..ServiceContent::cluster_ip(port.port.try_into().ok()?, tags)
+                    })
                 }
                 _ => None,
             }
@@ -115,11 +123,24 @@ impl LiveService {
                     .contains_key(&format!("{PREFIX}{SYNC}")),
             is_terminating: object.metadata.deletion_timestamp.is_some(),
             content: content(),
+            families: (object.spec.iter())
+                .flat_map(|spec| spec.ip_families.clone().unwrap_or_default())
+                .collect(),
         }
     }
 
     pub(super) fn port(&self) -> Option<u16> {
         self.content.as_ref()?.port
+    }
+
+    /// Whether it needs both address families for endpoints of these. It never loses a cluster IP, which clients may know.
+    pub(super) fn needs_dual_stack(
+        &self,
+        mut families: impl Iterator<Item = &'static str>,
+    ) -> bool {
+        let lacks = |family| !self.families.iter().any(|own| own == family);
+        self.content.as_ref().is_some_and(|own| own.is_dual_stack)
+            || (!self.families.is_empty() && families.any(lacks))
     }
 }
 
@@ -159,6 +180,7 @@ impl ServiceContent {
             external_name: Some(target),
             port: None,
             tags,
+            is_dual_stack: false,
         }
     }
 
@@ -167,6 +189,15 @@ impl ServiceContent {
             external_name: None,
             port: Some(port),
             tags,
+            is_dual_stack: false,
+        }
+    }
+
+    /// The same with a cluster IP of each address family that the Kubernetes cluster has.
+    pub(super) fn dual_stack(self) -> Self {
+        Self {
+            is_dual_stack: true,
+            ..self
         }
     }
 
@@ -195,6 +226,9 @@ impl ServiceContent {
                 "ports": self.port.map(|port| [json!({"name": PORT_NAME, "port": port})]),
             },
         });
+        if self.is_dual_stack {
+            object["spec"]["ipFamilyPolicy"] = json!("PreferDualStack");
+        }
         if self.tags.is_some() || live.is_some() {
             object["metadata"]["annotations"][TAGS_ANNOTATION] = json!(self.tags);
         }

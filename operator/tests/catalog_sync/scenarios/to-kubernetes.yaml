@@ -34,6 +34,29 @@ expect:
     - db:5432 10.1.0.1:5432 10.1.0.2:5433 fd00::1:5432
     - down:80
 ---
+fact: A Service gets the second address family when an instance has it.
+spec: {toKubernetes: {serviceType: ClusterIP}, adoptExisting: true}
+kubernetes:
+  - kind: Service
+    metadata: {name: both, labels: {consul: "true"}, annotations: {consul.hashicorp.com/service-sync: "false"}}
+    spec: {type: ClusterIP, ipFamilies: [IPv4], ipFamilyPolicy: SingleStack, ports: [{name: default, port: 80}]}
+  - kind: Service
+    metadata: {name: other, labels: {consul: "true"}, annotations: {consul.hashicorp.com/service-sync: "false"}}
+    spec: {type: ClusterIP, ipFamilies: [IPv6], ipFamilyPolicy: SingleStack, ports: [{name: default, port: 80}]}
+  - kind: Service
+    metadata: {name: same, labels: {consul: "true"}, annotations: {consul.hashicorp.com/service-sync: "false"}}
+    spec: {type: ClusterIP, ipFamilies: [IPv4], ipFamilyPolicy: SingleStack, ports: [{name: default, port: 80}]}
+catalog:
+  both: {instances: [10.1.0.1 80 passing, 'fd00::1 80 critical']}
+  other: {instances: [10.1.0.1 80 passing]}
+  same: {instances: [10.1.0.1 80 passing]}
+expect:
+  services: [both:80 10.1.0.1:80, other:80 10.1.0.1:80, same:80 10.1.0.1:80]
+  fields:
+    both: {spec: {ipFamilyPolicy: PreferDualStack}}
+    other: {spec: {ipFamilyPolicy: PreferDualStack}}
+    same: {spec: {ipFamilyPolicy: SingleStack}}
+---
 fact: What Kubernetes cannot take is reported, and holds up nothing else.
 spec: {toKubernetes: {serviceType: ClusterIP}}
 kubernetes:
