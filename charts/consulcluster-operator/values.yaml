@@ -94,6 +94,7 @@ logFilter: info
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
+# The chart adds 15 s for the taints node.kubernetes.io/not-ready and unreachable, unless these tolerate them.
 tolerations: []
 affinity: {}
 topologySpreadConstraints: []

@@ -82,6 +82,31 @@ fn on_openshift_the_operator_does_not_choose_its_user() {
     }
 }
 
+/// Kubernetes adds 300 s for each of the two taints that a pod does not tolerate.
+#[test]
+fn the_operator_leaves_a_dead_node_quickly_unless_its_values_say_otherwise() {
+    for (values, added) in [
+        ("", 2),
+        (
+            "tolerations[0].key=dedicated,tolerations[0].operator=Exists",
+            2,
+        ),
+        (
+            "tolerations[0].operator=Exists,tolerations[0].effect=NoSchedule",
+            2,
+        ),
+        ("tolerations[0].key=node.kubernetes.io/unreachable", 1),
+        ("tolerations[0].operator=Exists", 0),
+    ] {
+        let text = template(values);
+        assert_eq!(
+            text.matches("tolerationSeconds: 15").count(),
+            added,
+            "{values}"
+        );
+    }
+}
+
 #[test]
 fn the_plain_manifests_match_the_chart() {
     let printed =

@@ -53,3 +53,23 @@ runAsGroup: 65532
 seccompProfile:
   type: RuntimeDefault
 {{- end -}}
+
+{{/*
+Those of the values, and 15 s on a dead node unless they have another time. Kubernetes would add 300 s, in which nothing
+repairs the servers of that node. The Lease holds for 15 s, too.
+*/}}
+{{- define "operator.tolerations" -}}
+{{- $all := .Values.tolerations | default list -}}
+{{- range $taint := list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" -}}
+{{- $isSet := false -}}
+{{- range $.Values.tolerations -}}
+{{- if and (has (.key | default "") (list "" $taint)) (has (.effect | default "") (list "" "NoExecute")) -}}
+{{- $isSet = true -}}
+{{- end -}}
+{{- end -}}
+{{- if not $isSet -}}
+{{- $all = append $all (dict "key" $taint "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 15) -}}
+{{- end -}}
+{{- end -}}
+{{- toYaml $all -}}
+{{- end -}}
