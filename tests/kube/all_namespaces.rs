@@ -5,15 +5,14 @@
 
 use std::process::Command;
 
-use serde_json::{Value, json};
-use tests::{CRDS, Options, Resource, TestEnv, kubectl, run_command, wait_for};
+use serde_json::json;
+use tests::{Options, Resource, TestEnv, kubectl, run_command, wait_for};
 
+use crate::bad_days::{block, run};
 use crate::chart::{install_manifest, permissions_of};
 
-const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-
 /// The chart is installed for all namespaces, tested, upgraded and uninstalled. The resource and its cluster remain, and the
-/// operator of the plain manifest takes over.
+/// operator of the plain manifest takes over, which is then handed over to Helm.
 #[test]
 fn the_chart_installs_upgrades_and_uninstalls() {
     let env = TestEnv::with(
@@ -24,25 +23,14 @@ fn the_chart_installs_upgrades_and_uninstalls() {
             ..Default::default()
         },
     );
-    let adopt = |key: &str, map: Value| {
-        let mut metadata = json!({});
-        metadata[key] = map;
-        for name in CRDS {
-            let crd = format!("{CRD}/{name}.consulcluster.dev");
-            env.kube
-                .patch(&crd, &json!({ "metadata": metadata }))
-                .expect("patched");
-        }
+    let follow = |heading: &str| {
+        let commands = block("docs/start/installation.md", heading);
+        run(
+            &env,
+            &commands.replace("consulcluster-system", &env.namespace),
+        );
     };
-    // As the chart's README describes it for CRDs that exist already.
-    adopt(
-        "annotations",
-        json!({
-            "meta.helm.sh/release-name": "consulcluster-operator",
-            "meta.helm.sh/release-namespace": env.namespace,
-        }),
-    );
-    adopt("labels", json!({"app.kubernetes.io/managed-by": "Helm"}));
+    follow("Who owns the CRDs");
     let all_namespaces = |more: &str| -> Vec<String> {
         let values = format!("watchNamespace=,crds.install=true{more}");
         ["--set", &values, "--wait", "--timeout", "10m"]
@@ -85,14 +73,18 @@ fn the_chart_installs_upgrades_and_uninstalls() {
         "an upgrade of the operator restarts no server"
     );
 
-    run_command(Command::new("helm").args([
-        "uninstall",
-        "consulcluster-operator",
-        "--wait",
-        "--namespace",
-        &env.namespace,
-    ]))
-    .unwrap_or_else(|message| panic!("helm uninstall: {message}"));
+    let uninstall = || {
+        let arguments = [
+            "uninstall",
+            "consulcluster-operator",
+            "--wait",
+            "--namespace",
+            &env.namespace,
+        ];
+        run_command(Command::new("helm").args(arguments))
+            .unwrap_or_else(|message| panic!("helm uninstall: {message}"));
+    };
+    uninstall();
     wait_for("the operator is gone", || {
         let left = env
             .kube
@@ -135,7 +127,10 @@ fn the_chart_installs_upgrades_and_uninstalls() {
         uids,
         "the operator restarts no server"
     );
-    // These belong to no namespace, and the chart of another test would refuse to replace them.
-    let roles = "clusterroles,clusterrolebindings";
-    kubectl(&["delete", roles, "consulcluster-operator"]).expect("deleted");
+
+    follow("Switch to Helm");
+    env.helm("install", &all_namespaces(""));
+    assert_eq!(env.server_uids("c"), uids, "Helm restarts no server");
+    // Its roles belong to no namespace, and the chart of another test would refuse to replace them.
+    uninstall();
 }
