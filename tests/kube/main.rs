@@ -9,6 +9,7 @@ mod bootstrap;
 mod catalog_sync;
 mod chart;
 mod data_copy;
+mod disaster;
 mod drain;
 mod external;
 mod faults;

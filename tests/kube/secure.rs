@@ -107,12 +107,12 @@ fn assert_no_secret_is_logged(env: &TestEnv, token: &str) {
 }
 
 /// A resource for one of Consul's own objects.
-const fn consul_objects(plural: &'static str) -> Resource {
+pub(crate) const fn consul_objects(plural: &'static str) -> Resource {
     Resource::new("apis/consulcluster.dev/v1alpha1", plural)
 }
 
 /// Creates a resource for an object in Consul, and waits until the object is there.
-fn make_object(env: &TestEnv, resource: Resource, kind: &str, name: &str, spec: &Value) {
+pub(crate) fn make_object(env: &TestEnv, resource: Resource, kind: &str, name: &str, spec: &Value) {
     env.make(resource, kind, name, spec);
     wait_for(&format!("{kind} {name} is synced"), || {
         let object = env.kube.get(&resource.one(&env.namespace, name));
