@@ -1316,6 +1316,15 @@ spec:
                     x-kubernetes-validations:
                     - message: 'clientGossipPort must not be a port that agents already use (8300, 8301, 8302, 8500, 8501, 8600): choose another one, such as 8303'
                       rule: '!(self in [8300, 8301, 8302, 8500, 8501, 8600])'
+                  externalTrafficPolicy:
+                    description: |-
+                      Whether connections from outside may be forwarded to another Kubernetes node. `Local` keeps the
+                      client's address. Only for types `NodePort` and `LoadBalancer`. Default: `Cluster`.
+                    enum:
+                    - Cluster
+                    - Local
+                    nullable: true
+                    type: string
                   loadBalancerClass:
                     description: As `service.loadBalancerClass`.
                     maxLength: 316
@@ -1346,6 +1355,8 @@ spec:
                 x-kubernetes-validations:
                 - message: 'annotations, loadBalancerClass and loadBalancerSourceRanges need type: LoadBalancer'
                   rule: self.type == 'LoadBalancer' || !(has(self.annotations) || has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
+                - message: 'externalTrafficPolicy needs type: LoadBalancer'
+                  rule: self.type == 'LoadBalancer' || !has(self.externalTrafficPolicy)
               extraArgs:
                 description: |-
                   Additional command-line arguments of all agents, for example `-log-level=debug`. At most 32.
@@ -2204,6 +2215,13 @@ spec:
                     - Scaling
                     nullable: true
                     type: string
+                  snapshotBeforeChange:
+                    description: |-
+                      Take a snapshot before the servers change to another image, and before they are scaled down.
+                      Only if the cluster has a ConsulSnapshotSchedule that is not suspended, whose destination it
+                      uses. Default: true.
+                    nullable: true
+                    type: boolean
                 type: object
               volumeMounts:
                 description: |-

@@ -2404,6 +2404,15 @@ spec:
                     x-kubernetes-validations:
                     - message: 'clientGossipPort must not be a port that agents already use (8300, 8301, 8302, 8500, 8501, 8600): choose another one, such as 8303'
                       rule: '!(self in [8300, 8301, 8302, 8500, 8501, 8600])'
+                  externalTrafficPolicy:
+                    description: |-
+                      Whether connections from outside may be forwarded to another Kubernetes node. `Local` keeps the
+                      client's address. Only for types `NodePort` and `LoadBalancer`. Default: `Cluster`.
+                    enum:
+                    - Cluster
+                    - Local
+                    nullable: true
+                    type: string
                   loadBalancerClass:
                     description: As `service.loadBalancerClass`.
                     maxLength: 316
@@ -2434,6 +2443,8 @@ spec:
                 x-kubernetes-validations:
                 - message: 'annotations, loadBalancerClass and loadBalancerSourceRanges need type: LoadBalancer'
                   rule: self.type == 'LoadBalancer' || !(has(self.annotations) || has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
+                - message: 'externalTrafficPolicy needs type: LoadBalancer'
+                  rule: self.type == 'LoadBalancer' || !has(self.externalTrafficPolicy)
               extraArgs:
                 description: |-
                   Additional command-line arguments of all agents, for example `-log-level=debug`. At most 32.
@@ -3292,6 +3303,13 @@ spec:
                     - Scaling
                     nullable: true
                     type: string
+                  snapshotBeforeChange:
+                    description: |-
+                      Take a snapshot before the servers change to another image, and before they are scaled down.
+                      Only if the cluster has a ConsulSnapshotSchedule that is not suspended, whose destination it
+                      uses. Default: true.
+                    nullable: true
+                    type: boolean
                 type: object
               volumeMounts:
                 description: |-
@@ -4786,6 +4804,9 @@ spec:
     - jsonPath: .status.kept
       name: Kept
       type: integer
+    - jsonPath: .status.restoreTest.lastSuccessTime
+      name: Restore-Tested
+      type: date
     - jsonPath: .status.message
       name: Message
       priority: 1
@@ -4951,6 +4972,57 @@ spec:
                     description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                     type: object
                 type: object
+              restoreTest:
+                description: |-
+                  Restore the newest snapshot into a temporary server, to prove that it can be restored. `{}`
+                  tests every snapshot. Default: no tests.
+                nullable: true
+                properties:
+                  minIntervalHours:
+                    default: 0
+                    description: 'Minimum time in hours from a successful test to the next one: 0 to 168. Default: 0.'
+                    format: int32
+                    maximum: 168.0
+                    minimum: 0.0
+                    type: integer
+                  resources:
+                    description: 'CPU and memory of the temporary server. Default: `resources` of the cluster.'
+                    nullable: true
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This is an alpha field and requires enabling the DynamicResourceAllocation feature gate.
+
+                          This field is immutable. It can only be set for containers.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
+                              type: string
+                            request:
+                              description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          x-kubernetes-int-or-string: true
+                        description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          x-kubernetes-int-or-string: true
+                        description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        type: object
+                    type: object
+                type: object
               retention:
                 default:
                   count: 7
@@ -5085,6 +5157,45 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              restoreTest:
+                description: Results of `spec.restoreTest`.
+                nullable: true
+                properties:
+                  failures:
+                    default: 0
+                    description: Number of failed tests since then.
+                    format: int32
+                    type: integer
+                  lastSuccess:
+                    description: Name of the latest snapshot that was restored.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  lastSuccessTime:
+                    description: Time when it was restored.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  message:
+                    description: Progress, result or error.
+                    maxLength: 32768
+                    nullable: true
+                    type: string
+                  phase:
+                    default: Pending
+                    description: Phase of the latest test.
+                    enum:
+                    - Pending
+                    - Running
+                    - Completed
+                    - Failed
+                    type: string
+                  snapshot:
+                    description: Name of the snapshot of the latest test.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                type: object
             type: object
         required:
         - spec
@@ -5413,3 +5524,12 @@ spec:
             requests:
               cpu: 20m
               memory: 64Mi
+      tolerations:
+        - effect: NoExecute
+          key: node.kubernetes.io/not-ready
+          operator: Exists
+          tolerationSeconds: 15
+        - effect: NoExecute
+          key: node.kubernetes.io/unreachable
+          operator: Exists
+          tolerationSeconds: 15
