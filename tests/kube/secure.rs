@@ -108,12 +108,12 @@ fn assert_no_secret_is_logged(env: &TestEnv, token: &str) {
 }
 
 /// A resource for one of Consul's own objects.
-const fn consul_objects(plural: &'static str) -> Resource {
+pub(crate) const fn consul_objects(plural: &'static str) -> Resource {
     Resource::new("apis/consulcluster.dev/v1alpha1", plural)
 }
 
 /// Creates a resource for an object in Consul, and waits until the object is there.
-fn make_object(env: &TestEnv, resource: Resource, kind: &str, name: &str, spec: &Value) {
+pub(crate) fn make_object(env: &TestEnv, resource: Resource, kind: &str, name: &str, spec: &Value) {
     env.make(resource, kind, name, spec);
     wait_for(&format!("{kind} {name} is synced"), || {
         let object = env.kube.get(&resource.one(&env.namespace, name));
@@ -168,14 +168,19 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
         (action == "allow").then_some(()).ok_or(found.to_string())
     });
 
-    for (resource, name, path) in [
+    let all = [
         (ENTRIES, "web-to-db", INTENTION),
         (tokens, "app", ""),
         (roles, "readers", "/v1/acl/role/name/readers"),
         (policies, "read-keys", "/v1/acl/policy/name/read-keys"),
-    ] {
+    ];
+    // Together, because each deletion takes some seconds.
+    for (resource, name, _) in &all {
         let own = resource.one(&env.namespace, name);
         env.kube.delete(&own).expect("deleted");
+    }
+    for (resource, name, path) in all {
+        let own = resource.one(&env.namespace, name);
         wait_for(&format!("{name} is gone"), || match env.kube.get(&own) {
             Err(error) if error.status == 404 => Ok(()),
             other => Err(format!("{other:?}")),

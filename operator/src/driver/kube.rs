@@ -31,6 +31,7 @@ mod read;
 mod recovery;
 mod reload;
 mod resize;
+mod safety_snapshot;
 mod security;
 mod services;
 pub(crate) mod steady_check;
@@ -454,7 +455,8 @@ impl Driver for Kube {
         (self.objects.copy, self.objects.copied) = self.observe_copy().await?;
         (self.desired, self.objects.resizable) = self.desired_state()?;
         let versions = self.watched_secrets.clone();
-        self.steady_check = Some(SteadyCheck::new(self.api(), versions, targets, &answers));
+        let check = SteadyCheck::new(self.api(), versions, targets, &answers, self.agent_token());
+        self.steady_check = Some(check);
         let foreign_volumes = self.observe_volumes(&answers).await?;
         if foreign_volumes.is_some() {
             self.objects.client_agents = self.daemon_pods().await?;
@@ -467,6 +469,7 @@ impl Driver for Kube {
                 .observed(&self.cluster, &self.desired, answers, now)
         };
         self.add_addresses(&mut observed);
+        observed.safety_snapshot = self.observe_safety_snapshot().await?;
         observed.federation = self.observe_federation(&observed).await;
         Ok(observed)
     }

@@ -407,6 +407,8 @@ impl Driver for Local {
             | Step::CheckConfig { .. }
             | Step::Resize { .. }
             | Step::StartCopy { .. } => {}
+            // Local clusters have no schedules.
+            Step::TakeSnapshot { .. } => {}
             // Local agents have no volumes, and `operator local up` refuses a copied directory.
             Step::StopCopies { .. } | Step::CloneVolumes { .. } | Step::MoveVolumes { .. } => {}
             Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {}

@@ -77,6 +77,8 @@ fn overdue_wait(waiting: &Waiting, waited: Duration, observed: &Observed) -> Opt
         | Waiting::Copy { .. }
         | Waiting::ImageCheck(_)
         | Waiting::ConfigCheck => return None,
+        Waiting::Snapshot { problem, .. } if problem.is_empty() => return None,
+        Waiting::Snapshot { .. } => 2,
         Waiting::Token { .. } => 1,
         Waiting::Answer(_)
         | Waiting::Exit(_)

@@ -25,6 +25,7 @@ mod ready;
 mod recovery;
 mod reload;
 mod resize;
+mod safety_snapshot;
 mod scaling;
 mod security;
 mod services;

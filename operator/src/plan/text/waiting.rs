@@ -23,7 +23,7 @@ impl Waiting {
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Waiting::Token { .. } => {
-                "create the token of Secret NAME-security in the cluster, or store a valid management token under its key \"token\"; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary"
+                "delete the pod of the leader, because the next leader creates the token of Secret NAME-security, or store a valid management token under its key \"token\"; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary"
             }
             Waiting::Answer(_) => {
                 "inspect its pod with kubectl describe pod, and check that no NetworkPolicy blocks the operator"
@@ -45,6 +45,9 @@ impl Waiting {
                 "check the controller of the load balancers, or change spec.externalAccess"
             }
             Waiting::Resize { .. } => "free up resources on its node, or revert spec.resources",
+            Waiting::Snapshot { .. } => {
+                "remove the cause, or set spec.updatePolicy.snapshotBeforeChange to false to continue without the snapshot"
+            }
             Waiting::Replication { .. } => "check its disk and network, and read its log",
             Waiting::Unsafe(_)
             | Waiting::Paused
@@ -105,6 +108,12 @@ impl Display for Waiting {
             }
             Waiting::Backup(name) => {
                 write!(f, "{name} is running, and the agents are stopped after it")
+            }
+            Waiting::Snapshot { name, problem } if problem.is_empty() => {
+                write!(f, "the snapshot {name} is being taken")
+            }
+            Waiting::Snapshot { name, problem } => {
+                write!(f, "the snapshot {name} is not taken yet: {problem}")
             }
             Waiting::Copy { from, problem } => {
                 write!(f, "the data of the cluster at {from} is being copied")?;
