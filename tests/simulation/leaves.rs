@@ -55,19 +55,23 @@ pub(crate) fn leader_stops(seed: u64) -> u64 {
     cluster.wait_for_writes(4);
     let leader = cluster.leader().expect("writes need a leader");
     let failures = Rc::new(RefCell::new(Vec::new()));
-    for host in SERVERS.repeat(4).into_iter().filter(|host| *host != leader) {
-        let (api, failures) = (cluster.client(host), Rc::clone(&failures));
-        cluster.spawn(host, async move {
-            for _ in 0..30 {
-                let failure = api.put("/v1/kv/forwarded", "").await.err();
-                failures
-                    .borrow_mut()
-                    .extend(failure.map(|error| error.to_string()));
-            }
-        });
+    // Writes begin at a steady rate: a writer that waits for its result would pause during the transfer.
+    for number in 0..60 {
+        for host in SERVERS.into_iter().filter(|host| *host != leader) {
+            let (api, failures) = (cluster.client(host), Rc::clone(&failures));
+            cluster.spawn(host, async move {
+                let response = api.put("/v1/kv/forwarded", "").await.expect("a response");
+                if !response.status.is_success() {
+                    let why = String::from_utf8_lossy(&response.body).into_owned();
+                    failures.borrow_mut().push(why);
+                }
+            });
+        }
+        if number == 10 {
+            cluster.terminate(leader);
+        }
+        cluster.run(Duration::from_millis(2));
     }
-    cluster.run(Duration::from_millis(100));
-    cluster.terminate(leader);
     wait_for_exit(&mut cluster, &[leader]);
     cluster.run(seconds(3));
     assert_eq!(*failures.borrow(), [""; 0]);
