@@ -51,7 +51,7 @@ pub(crate) fn measure() -> Vec<Row> {
 
 /// One cluster of three servers after the other, the restart of the first server included.
 fn apply_to_ready(rounds: u64) -> [Row; 4] {
-    let env = TestEnv::new("bench");
+    let env = TestEnv::new("bench").without_security();
     let operator = wait_for("the operator answers", || {
         let operators = env.operators();
         let name = operators

@@ -11,6 +11,7 @@ fn env_without_operator() -> TestEnv {
             ..Default::default()
         },
     )
+    .without_security()
 }
 
 #[test]

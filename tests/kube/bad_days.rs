@@ -87,7 +87,7 @@ fn create_again(env: &TestEnv, kind: Resource, name: &str) {
 #[test]
 #[ignore = "make test-all"]
 fn snapshots_and_restores_that_are_created_again_do_not_run_again() {
-    let env = TestEnv::new("again");
+    let env = TestEnv::new("again").without_security();
     env.apply("c", json!({"servers": 1}));
     env.claim("keep");
     assert_eq!(
@@ -131,7 +131,7 @@ fn snapshots_and_restores_that_are_created_again_do_not_run_again() {
 #[test]
 #[ignore = "make test-all"]
 fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
-    let env = TestEnv::new("refused-pods");
+    let env = TestEnv::new("refused-pods").without_security();
     env.apply("c", json!({"servers": 1}));
     env.wait_ready("c");
     let before = env.server_uids("c");
@@ -158,7 +158,7 @@ fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
 #[test]
 #[ignore = "make test-all"]
 fn a_claim_with_a_misspelt_class_is_named_and_retention_follows_the_spec() {
-    let env = TestEnv::new("misspelt");
+    let env = TestEnv::new("misspelt").without_security();
     env.apply(
         "c",
         json!({"servers": 1, "storage": {"storageClassName": "standart"}}),
@@ -217,7 +217,7 @@ fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
         exclusive: true,
         ..Default::default()
     };
-    let env = TestEnv::with("dead-node", &options);
+    let env = TestEnv::with("dead-node", &options).without_security();
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);
@@ -277,7 +277,7 @@ fn two_dead_nodes_of_three_are_named_and_the_survivor_recovers() {
         exclusive: true,
         ..Default::default()
     };
-    let env = TestEnv::with("dead-nodes", &options);
+    let env = TestEnv::with("dead-nodes", &options).without_security();
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);

@@ -26,7 +26,7 @@ fn env_without_operator(name: &str) -> TestEnv {
         no_operator: true,
         ..Default::default()
     };
-    TestEnv::with(name, &options)
+    TestEnv::with(name, &options).without_security()
 }
 
 fn trusting(env: &TestEnv) -> Vec<String> {

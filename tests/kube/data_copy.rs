@@ -9,7 +9,7 @@ use crate::secure::{get_with_token, secret_value, with_security};
 #[test]
 #[ignore = "make test-all"]
 fn a_new_cluster_starts_with_the_data_of_another_one() {
-    let env = TestEnv::new("data-copy");
+    let env = TestEnv::new("data-copy").without_security();
     env.apply("old", with_security(json!({"servers": 1})));
     env.wait_ready("old");
     let token = secret_value(&env, "old-security", "token").expect("a token");

@@ -30,7 +30,7 @@ fn wait_status(env: &TestEnv, schedule: &str, pointer: &str) -> Value {
 #[test]
 #[ignore = "make test-all"]
 fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
-    let env = TestEnv::new("disaster");
+    let env = TestEnv::new("disaster").without_security();
     env.apply("three-servers", with_security(json!({"servers": 3})));
     env.claim("backups");
     env.wait_ready("three-servers");
@@ -97,7 +97,7 @@ fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
 #[test]
 #[ignore = "make test-all"]
 fn a_restore_test_of_a_missing_file_fails() {
-    let env = TestEnv::new("untested");
+    let env = TestEnv::new("untested").without_security();
     env.apply("c", with_security(json!({"servers": 1})));
     env.claim("keep");
     let destination = json!({"pvc": {"claimName": "keep"}});
@@ -169,7 +169,7 @@ fn deleting_the_crds_deletes_nothing_in_consul() {
             .into(),
         ..Options::default()
     };
-    let env = TestEnv::with("no-crds", &options);
+    let env = TestEnv::with("no-crds", &options).without_security();
     env.apply("c", with_security(json!({"servers": 1})));
     env.wait_ready("c");
     let intention = json!({"Sources": [{"Name": "web", "Action": "allow"}]});

@@ -20,7 +20,7 @@ fn wait_status_with(env: &TestEnv, part: &str) -> String {
 #[test]
 #[ignore = "make test-all"]
 fn a_secondary_datacenter_becomes_ready_with_and_without_token_replication() {
-    let env = TestEnv::new("secondary");
+    let env = TestEnv::new("secondary").without_security();
     env.apply(
         "primary",
         json!({"servers": 1, "acl": {}, "config": {"primary_datacenter": "dc1"}}),
@@ -44,7 +44,7 @@ fn a_secondary_datacenter_becomes_ready_with_and_without_token_replication() {
 #[test]
 #[ignore = "make test-all"]
 fn an_older_copy_of_the_secret_is_reported_with_a_remedy_that_works() {
-    let env = TestEnv::new("older-secret");
+    let env = TestEnv::new("older-secret").without_security();
     env.apply("c", with_security(json!({"servers": 1})));
     env.wait_ready("c");
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -80,7 +80,7 @@ fn an_older_copy_of_the_secret_is_reported_with_a_remedy_that_works() {
 #[test]
 #[ignore = "make test-all"]
 fn a_limit_range_and_an_out_of_memory_kill_stop_a_rolling_change_at_one_server() {
-    let env = TestEnv::new("memory");
+    let env = TestEnv::new("memory").without_security();
     let spec = |limit: &str| json!({"servers": 3, "resources": {"limits": {"memory": limit}}, "podMetadata": {"labels": {"limit": limit}}});
     env.apply("c", spec("512Mi"));
     env.wait_ready("c");
@@ -118,7 +118,7 @@ fn a_limit_range_and_an_out_of_memory_kill_stop_a_rolling_change_at_one_server()
 #[test]
 #[ignore = "make test-all"]
 fn a_spec_that_changes_during_the_bootstrap_gives_one_cluster() {
-    let env = TestEnv::new("edited");
+    let env = TestEnv::new("edited").without_security();
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");
     env.apply("c", json!({"servers": 3}));
     env.wait_phase("c", "Expanding");
@@ -135,7 +135,7 @@ fn a_spec_that_changes_during_the_bootstrap_gives_one_cluster() {
 #[test]
 #[ignore = "make test-all"]
 fn a_second_operator_is_reported() {
-    let env = TestEnv::new("twice");
+    let env = TestEnv::new("twice").without_security();
     let _second = env.start_operator(&[]);
     env.apply("c", json!({"servers": 3}));
     wait_for("the Event", || {
@@ -152,7 +152,7 @@ fn the_data_survives_every_kind_of_deletion() {
         exclusive: true,
         ..Default::default()
     };
-    let env = TestEnv::with("deleted", &options);
+    let env = TestEnv::with("deleted", &options).without_security();
     let spec = json!({"servers": 3, "gossip": {}});
     env.apply("c", spec.clone());
     let id: Value = env.wait_ready("c")["status"]["clusterID"].clone();

@@ -99,7 +99,7 @@ fn change_cpu_request(env: &TestEnv, mut spec: Value) {
 
 #[test]
 fn services_policies_and_sidecars_follow_the_spec() {
-    let env = TestEnv::new("options");
+    let env = TestEnv::new("options").without_security();
     let service = |name: &str| Resource::SERVICES.one(&env.namespace, name);
     let policy = Resource::NETWORK_POLICIES.one(&env.namespace, "c-server");
     let mut spec = json!({
@@ -181,7 +181,7 @@ fn services_policies_and_sidecars_follow_the_spec() {
 #[ignore = "make test-all"]
 fn coredns_with_the_documented_configuration_resolves_services() {
     crate::require_bare_provider();
-    let env = TestEnv::new("coredns");
+    let env = TestEnv::new("coredns").without_security();
     env.apply("c", json!({"servers": 1, "dns": {}}));
     env.wait_ready("c");
     let service = Resource::SERVICES.one(&env.namespace, "c-dns");

@@ -91,7 +91,7 @@ fn confirm_clone(original: &TestEnv, drill: &TestEnv, mut spec: Value) -> Value 
 #[test]
 #[ignore = "make test-all"]
 fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
-    let original = TestEnv::new("original");
+    let original = TestEnv::new("original").without_security();
     original.apply("c", json!({"servers": 3}));
     let (whole, bare) = (original.beside("drill"), original.beside("bare"));
     let id = original.wait_ready("c")["status"]["clusterID"].clone();

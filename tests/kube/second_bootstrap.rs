@@ -52,7 +52,7 @@ fn value(env: &TestEnv, pod: &str, key: &str) -> Option<String> {
 #[test]
 #[ignore = "make test-all"]
 fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
-    let env = TestEnv::new("second");
+    let env = TestEnv::new("second").without_security();
     env.apply("c", json!({"servers": 1}));
     let before = env.wait_ready("c");
     let load = KubeLoad::start(&env.kube, &env.namespace, "c", 1);

@@ -200,7 +200,7 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
 /// A new cluster has security enabled, its clients and backups work, and keys are rotated without an interruption.
 #[test]
 fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
-    let env = TestEnv::new("secure");
+    let env = TestEnv::new("secure").without_security();
     env.apply("c", with_security(json!({"servers": 3, "clients": 1})));
     env.wait_ready("c");
     wait_until_secured(&env);
@@ -338,7 +338,7 @@ fn start_unmanaged_client(env: &TestEnv, node: &str) {
 #[test]
 #[ignore = "make test-all"]
 fn security_can_be_enabled_on_a_running_cluster() {
-    let env = TestEnv::new("secured");
+    let env = TestEnv::new("secured").without_security();
     env.apply("c", json!({"servers": 3, "clients": 1}));
     env.wait_ready("c");
     let token = "5a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";
@@ -396,7 +396,7 @@ fn is_certified_in(env: &TestEnv, domain: &str) -> bool {
 #[test]
 #[ignore = "make test-all"]
 fn certificates_follow_the_cluster_domain_without_a_restart() {
-    let env = TestEnv::new("domain");
+    let env = TestEnv::new("domain").without_security();
     let mut spec = with_security(json!({"servers": 1}));
     env.apply("c", spec.clone());
     env.wait_ready("c");
@@ -427,7 +427,7 @@ fn authority(name: &str) -> rcgen::CertifiedIssuer<'static, rcgen::KeyPair> {
 #[test]
 #[ignore = "make test-all"]
 fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
-    let env = TestEnv::new("own-ca");
+    let env = TestEnv::new("own-ca").without_security();
     let (first, second) = (authority("first"), authority("second"));
     let key = rcgen::KeyPair::generate().expect("a key");
     let names = ["server.dc1.consul", "localhost"].map(str::to_owned);

@@ -244,7 +244,7 @@ pub struct UpdatePolicy {
     pub check_image: Option<bool>,
     /// Take a snapshot before the servers change to another image, and before they are scaled down.
     /// Only if the cluster has a ConsulSnapshotSchedule that is not suspended, whose destination it
-    /// uses. Default: true.
+    /// uses. Default: true, or false for a cluster that was created before release 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_before_change: Option<bool>,
 }

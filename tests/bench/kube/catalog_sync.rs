@@ -29,7 +29,7 @@ pub(super) fn measure(services: u64) -> [Row; 4] {
         no_operator: true,
         ..Default::default()
     };
-    let env = TestEnv::with("sync", &options);
+    let env = TestEnv::with("sync", &options).without_security();
     let operator =
         env.start_operator(&["--catalog-sync", "--agents", "direct", "--listen", LISTEN]);
     let mut spec = json!({

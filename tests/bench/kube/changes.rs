@@ -21,7 +21,7 @@ const PROGRESS: usize = 100;
 
 /// Planned changes under a write load: the median of their times, and the longest of the gaps.
 pub(super) fn measure(rounds: u64) -> [Row; 5] {
-    let env = TestEnv::new("changes");
+    let env = TestEnv::new("changes").without_security();
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);
@@ -159,7 +159,7 @@ fn scale(env: &TestEnv, round: u64) -> Duration {
 
 /// What a saved state of that many keys takes to be written and to be restored into a running cluster.
 pub(super) fn restore(keys: usize) -> [Row; 2] {
-    let env = TestEnv::new("large");
+    let env = TestEnv::new("large").without_security();
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");
     let leader = env.leader("c", 3).expect("somebody leads");

@@ -52,7 +52,7 @@ pub(super) fn measure(count: u64) -> [Row; 3] {
         no_operator: true,
         ..Default::default()
     };
-    let env = TestEnv::with("fleet", &options);
+    let env = TestEnv::with("fleet", &options).without_security();
     let fleet = Arc::new(Mutex::new(Fleet::default()));
     let _agents = agents::serve(Arc::clone(&fleet));
     let stop = Arc::new(AtomicBool::new(false));

@@ -8,7 +8,7 @@ fn check(cases: &[(Option<Value>, Value, &str)]) {
         no_operator: true,
         ..Options::default()
     };
-    let env = TestEnv::with("external-admission", &options);
+    let env = TestEnv::with("external-admission", &options).without_security();
     for (number, (before, spec, expected)) in cases.iter().enumerate() {
         let name = format!("c{number}");
         if let Some(before) = before {

@@ -35,7 +35,7 @@ fn services_after_replacement(env: &TestEnv, role: &str, service: &str) -> Value
 #[test]
 #[ignore = "make test-all"]
 fn clients_with_persistent_data_keep_their_services_when_their_pods_are_replaced() {
-    let env = TestEnv::new("client-data");
+    let env = TestEnv::new("client-data").without_security();
     allow_host_access(&env);
     let directory = tempfile::tempdir().expect("a directory");
     // The nodes of the provider `bare` share their files.

@@ -112,7 +112,7 @@ fn wait_advertised(env: &TestEnv, token: &str, is_expected: impl Fn(&str) -> boo
 #[ignore = "make test-all"]
 fn a_machine_joins_through_host_ports() {
     let machine = Machine::start();
-    let env = TestEnv::new("host-ports");
+    let env = TestEnv::new("host-ports").without_security();
     allow_host_access(&env);
     let access = json!({"type": "HostPort", "certificateNames": ["consul.example", "10.0.0.1"]});
     let nodes = env.node_addresses();
@@ -136,7 +136,7 @@ fn a_machine_joins_through_host_ports() {
 #[ignore = "make test-all"]
 fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
     let machine = Machine::start();
-    let env = TestEnv::new("balancers");
+    let env = TestEnv::new("balancers").without_security();
     allow_host_access(&env);
     let spec = json!({"servers": 3, "clientDaemonSet": true, "dns": {}});
     env.apply("c", with_security(spec));
@@ -215,7 +215,7 @@ fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
 #[ignore = "make test-all"]
 fn a_load_balancer_carries_hundreds_of_connections_from_one_address() {
     let machine = Machine::start();
-    let env = TestEnv::new("one-address");
+    let env = TestEnv::new("one-address").without_security();
     let _balancers = LoadBalancers::start(&env);
     let access = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local"});
     // The connections of this test say nothing.

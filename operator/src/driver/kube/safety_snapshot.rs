@@ -66,8 +66,10 @@ impl Kube {
     ) -> BoxFuture<'_, Result<Option<SafetySnapshot>, Error>> {
         async move {
             let change = self.change()?;
-            let is_off = self.cluster.spec.update_policy.snapshot_before_change == Some(false);
-            if is_off || change == Change::None {
+            // A broken destination must not stop a change that release 0.3.0 carried out.
+            let is_new = super::defaults::are_noted(&self.cluster.metadata);
+            let asked = self.cluster.spec.update_policy.snapshot_before_change;
+            if !asked.unwrap_or(is_new) || change == Change::None {
                 return Ok(None);
             }
             let name = self.safety_snapshot_name();
