@@ -40,6 +40,7 @@ mod result_filter;
 mod server;
 mod settings;
 mod sharing;
+mod unknown_fields;
 mod views;
 
 #[cfg(test)]

@@ -89,28 +89,29 @@ fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
 pub struct RawDefinition(pub(crate) Value);
 
 impl RawDefinition {
-    /// Parses a service definition from the API. Unknown fields are ignored if they are empty.
+    /// Parses a service definition from the API. Unknown fields are ignored; those with a value are returned.
     ///
     /// # Errors
     /// When it is not an object.
-    pub fn service(value: Value) -> Result<Self, Error> {
-        let mut normalized =
-            normalize(value, shape::SERVICE, UnknownKeys::RejectIfSet).map_err(Error::Decode)?;
-        sidecar::normalize_block(&mut normalized, UnknownKeys::RejectIfSet)
-            .map_err(Error::Decode)?;
+    pub fn service(value: Value) -> Result<(Self, Vec<String>), Error> {
+        let mut names = Vec::new();
+        let unknown = &mut UnknownKeys::Collect(&mut names);
+        let mut normalized = normalize(value, shape::SERVICE, unknown).map_err(Error::Decode)?;
+        sidecar::normalize_block(&mut normalized, unknown).map_err(Error::Decode)?;
         check_service_names(&normalized).map_err(Error::Service)?;
-        Ok(Self(normalized))
+        Ok((Self(normalized), names))
     }
 
-    /// Parses a check definition from the API. Unknown fields are ignored if they are empty.
+    /// Parses a check definition from the API. Unknown fields are ignored; those with a value are returned.
     ///
     /// # Errors
     /// When it is not an object.
-    pub fn check(value: Value) -> Result<Self, Error> {
-        let normalized =
-            normalize(value, shape::CHECK, UnknownKeys::RejectIfSet).map_err(Error::Decode)?;
+    pub fn check(value: Value) -> Result<(Self, Vec<String>), Error> {
+        let mut names = Vec::new();
+        let unknown = &mut UnknownKeys::Collect(&mut names);
+        let normalized = normalize(value, shape::CHECK, unknown).map_err(Error::Decode)?;
         check_names(&normalized, id_fields(&normalized)).map_err(Error::Check)?;
-        Ok(Self(normalized))
+        Ok((Self(normalized), names))
     }
 
     /// Parses a service definition from a configuration file, where unknown fields are an error.
@@ -118,8 +119,8 @@ impl RawDefinition {
     /// # Errors
     /// The first invalid field.
     pub fn service_in_file(value: Value) -> Result<Self, String> {
-        let mut normalized = normalize(value, shape::SERVICE, UnknownKeys::Reject)?;
-        sidecar::normalize_block(&mut normalized, UnknownKeys::Reject)?;
+        let mut normalized = normalize(value, shape::SERVICE, &mut UnknownKeys::Reject)?;
+        sidecar::normalize_block(&mut normalized, &mut UnknownKeys::Reject)?;
         check_service_names(&normalized)?;
         Ok(Self(normalized))
     }
@@ -129,7 +130,7 @@ impl RawDefinition {
     /// # Errors
     /// The first invalid field.
     pub fn check_in_file(value: Value) -> Result<Self, String> {
-        let normalized = normalize(value, shape::CHECK, UnknownKeys::Reject)?;
+        let normalized = normalize(value, shape::CHECK, &mut UnknownKeys::Reject)?;
         check_names(&normalized, id_fields(&normalized))?;
         Ok(Self(normalized))
     }

@@ -8,6 +8,7 @@ use serde_ignored::Path;
 use serde_json::{Map, Value};
 
 use super::error::Error;
+use super::unknown_fields::UnknownFields;
 use agent_env::text_file;
 use agent_state::entries::central_config::is_empty;
 use agent_types::duration;
@@ -26,8 +27,19 @@ pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     parse(body).map_err(undecodable)
 }
 
-/// As [`decode`], but refuses an unknown field that has a value: a misspelt limit must not be dropped. `ignored` has
-/// the fields that Consul knows and that have no effect.
+/// As [`decode`], with the unknown fields that have a value. `ignored` has the fields that Consul knows and that have no
+/// effect.
+///
+/// # Errors
+/// 400 `Request decode failed: ...`.
+pub(super) fn decode_with_unknown<T: DeserializeOwned>(
+    body: &[u8],
+    ignored: &[&str],
+) -> Result<(T, UnknownFields), Error> {
+    parse_with_unknown(body, ignored).map_err(undecodable)
+}
+
+/// As [`decode_with_unknown`], but refuses these fields. For what grants access: a misspelt limit must not be dropped.
 ///
 /// # Errors
 /// 400 `Request decode failed: ...`.
@@ -35,10 +47,13 @@ pub(super) fn decode_strict<T: DeserializeOwned>(
     body: &[u8],
     ignored: &[&str],
 ) -> Result<T, Error> {
-    parse_strict(body, ignored).map_err(undecodable)
+    let (decoded, unknown) = decode_with_unknown(body, ignored)?;
+    unknown.refuse(|_| true).map_err(undecodable)?;
+    Ok(decoded)
 }
 
-fn undecodable(reason: String) -> Error {
+/// The error for a body that cannot be decoded for this reason.
+pub(super) fn undecodable(reason: String) -> Error {
     Error::bad_request(format!("Request decode failed: {reason}"))
 }
 
@@ -47,26 +62,26 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     T::deserialize(folded(body)?).map_err(|error| error.to_string())
 }
 
-/// As [`decode_strict`], but the error is only the reason.
-pub(super) fn parse_strict<T: DeserializeOwned>(
+/// As [`decode_with_unknown`], but the error is only the reason.
+pub(super) fn parse_with_unknown<T: DeserializeOwned>(
     body: &[u8],
     ignored: &[&str],
-) -> Result<T, String> {
+) -> Result<(T, UnknownFields), String> {
     let value = folded(body)?;
-    let mut unknown = None;
+    let mut unknown = Vec::new();
     let decoded = serde_ignored::deserialize(&value, |path| {
         if let Path::Map { key, .. } = &path
             && !INDEXES.contains(&key.as_str())
             && !ignored.contains(&key.as_str())
             && find(&value, &path).is_some_and(|value| has_effect(key, value))
         {
-            unknown.get_or_insert_with(|| key.clone());
+            unknown.push(key.clone());
         }
     });
-    match unknown {
-        Some(key) => Err(format!("json: unknown field {:?}", as_sent(body, &key))),
-        None => decoded.map_err(|error| error.to_string()),
-    }
+    let decoded = decoded.map_err(|error| error.to_string())?;
+    // Each spelling costs a pass over the body, so only the keys that are kept are looked up.
+    let unknown: UnknownFields = unknown.into_iter().collect();
+    Ok((decoded, unknown.map(|key| as_sent(body, key))))
 }
 
 fn find<'a>(root: &'a Value, path: &Path<'_>) -> Option<&'a Value> {
@@ -290,7 +305,7 @@ mod tests {
 
     #[test]
     fn strict_decoding_refuses_unknown_fields_that_have_a_value() {
-        let strict = |body: &str| parse_strict::<Vec<Sample>>(body.as_bytes(), &["hash"]);
+        let strict = |body: &str| decode_strict::<Vec<Sample>>(body.as_bytes(), &["hash"]);
         let harmless = r#"[{"Node": "n", "Hash": "x", "ModifyIndex": 4, "Namespace": "default",
             "New": {"Mode": "", "List": []}, "NodeMeta": {"Any": "x"}}]"#;
         assert_eq!(strict(harmless).unwrap()[0].node, "n");
@@ -298,7 +313,8 @@ mod tests {
             (r#"[{}, {"ValidDatacenters": ["dc2"]}]"#, "ValidDatacenters"),
             (r#"[{"Namespace": "team"}]"#, "Namespace"),
         ] {
-            assert_eq!(strict(body), Err(format!("json: unknown field {name:?}")));
+            let reason = format!("json: unknown field {name:?}");
+            assert_eq!(strict(body), Err(undecodable(reason)));
         }
     }
 

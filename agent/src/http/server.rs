@@ -21,6 +21,7 @@ use super::request::{Params, Request};
 use super::response::{self, Response, Value};
 use super::result_filter::ResultFilter;
 use super::sharing::{Memory, Questions};
+use super::unknown_fields::{LoggedWarnings, UnknownFields};
 use super::{Api, Process, Settings, near_sort, pages};
 use crate::connection_limit::{ConnectionLimit, ConnectionPermit, refuse};
 use crate::metrics::{Metrics, Timer};
@@ -100,6 +101,7 @@ struct ServerContext {
     digests: Digests,
     memory: Memory,
     summaries: SummaryCache,
+    logged_warnings: LoggedWarnings,
     /// Request timers by index in [`ENDPOINTS`], then by index in the endpoint's methods.
     timers: Vec<Vec<Timer>>,
     /// Timers of writes, by [`write_kind`].
@@ -147,6 +149,7 @@ impl<A: Api> Server<A> {
                 digests: Digests::default(),
                 memory: Memory::default(),
                 summaries: SummaryCache::default(),
+                logged_warnings: LoggedWarnings::default(),
                 timers,
             }),
         })
@@ -512,6 +515,16 @@ impl<A: Api> Server<A> {
     /// A JSON response, indented for `?pretty` and in development mode.
     pub(super) fn json<T: Serialize + ?Sized>(&self, params: &Params, value: &T) -> Response {
         response::json(value, self.is_pretty(params))
+    }
+
+    /// A response of an endpoint, with the warning about the fields that it has ignored.
+    pub(super) fn with_warning(
+        &self,
+        endpoint: &'static str,
+        unknown: UnknownFields,
+        response: Response,
+    ) -> Response {
+        unknown.warn(&self.context.logged_warnings, endpoint, response)
     }
 
     /// Whether JSON is indented.

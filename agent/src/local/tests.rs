@@ -66,7 +66,7 @@ fn service(value: &Value) -> RawDefinition {
 }
 
 fn check(value: Value) -> RawDefinition {
-    RawDefinition::check(value).expect("an object")
+    RawDefinition::check(value).expect("an object").0
 }
 
 fn ids(local: &Local) -> (Vec<String>, Vec<String>) {

@@ -74,7 +74,7 @@ pub(super) fn fit_persisted(definition: &mut Value) {
     };
     let normalized = items
         .into_iter()
-        .map(|item| normalize(item, shape::PORT, UnknownKeys::Ignore));
+        .map(|item| normalize(item, shape::PORT, &mut UnknownKeys::Ignore));
     let single = fields.get("port").and_then(Value::as_u64);
     let single = u16::try_from(single.unwrap_or(0)).unwrap_or(0);
     if let Ok(ports) = normalized.collect::<Result<Vec<_>, _>>()

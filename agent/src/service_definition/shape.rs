@@ -103,11 +103,12 @@ pub(super) const CHECK: Fields = &[
 ];
 
 /// What happens to unknown keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum UnknownKeys {
+#[derive(Debug)]
+pub(super) enum UnknownKeys<'a> {
     Ignore,
-    /// For the API. Go's client sends the zero values of fields that only newer versions know.
-    RejectIfSet,
+    /// For the API: ignored, and added to this list if they have a value. Go's client sends the zero values of fields
+    /// that only newer versions know.
+    Collect(&'a mut Vec<String>),
     Reject,
 }
 
@@ -115,7 +116,7 @@ pub(super) enum UnknownKeys {
 pub(super) fn normalize(
     value: Value,
     fields: Fields,
-    unknown: UnknownKeys,
+    unknown: &mut UnknownKeys<'_>,
 ) -> Result<Value, String> {
     let object = match value {
         Value::Object(object) => object,
@@ -130,10 +131,11 @@ pub(super) fn normalize(
         let name = normalize_key(&key);
         let Ok(at) = fields.binary_search_by(|(field, _)| (*field).cmp(&name)) else {
             match unknown {
-                UnknownKeys::RejectIfSet if !is_empty(&value) => {
-                    return Err(format!("json: unknown field {key:?}"));
+                UnknownKeys::Collect(names) if !is_empty(&value) => {
+                    names.push(key);
+                    continue;
                 }
-                UnknownKeys::Ignore | UnknownKeys::RejectIfSet => continue,
+                UnknownKeys::Ignore | UnknownKeys::Collect(_) => continue,
                 UnknownKeys::Reject => {
                     let names = fields.iter().map(|(field, _)| *field);
                     let meant = agent_types::suggest::closest(&name, names);
@@ -149,22 +151,31 @@ pub(super) fn normalize(
         if value.is_null() {
             continue;
         }
-        let value =
-            normalize_value(value, fields[at].1, unknown).map_err(|e| format!("{key}: {e}"))?;
-        // Programs send `"Check": {}` for none.
-        let is_blank = |check: &Map<_, _>| check.values().all(is_empty);
-        if unknown == UnknownKeys::RejectIfSet
-            && name == "check"
-            && value.as_object().is_some_and(is_blank)
-        {
+        // Programs send `"Check": {}` for none. A check with only misspelt fields is not blank: it must be refused.
+        if matches!(unknown, UnknownKeys::Collect(_)) && name == "check" && is_blank(&value) {
             continue;
         }
+        let value =
+            normalize_value(value, fields[at].1, unknown).map_err(|e| format!("{key}: {e}"))?;
         result.insert(name, value);
     }
     Ok(Value::Object(result))
 }
 
-fn normalize_value(value: Value, shape: Shape, unknown: UnknownKeys) -> Result<Value, String> {
+/// Whether a block sets nothing.
+fn is_blank(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields.values().all(is_empty),
+        Value::Array(list) => matches!(&list[..], [only] if is_blank(only)),
+        _ => false,
+    }
+}
+
+fn normalize_value(
+    value: Value,
+    shape: Shape,
+    unknown: &mut UnknownKeys<'_>,
+) -> Result<Value, String> {
     match shape {
         Plain => Ok(value),
         Time => match value.as_f64() {

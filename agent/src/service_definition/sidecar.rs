@@ -27,7 +27,10 @@ pub struct Sidecar {
 }
 
 /// Normalizes the block within a service definition.
-pub(super) fn normalize_block(service: &mut Value, unknown: UnknownKeys) -> Result<(), String> {
+pub(super) fn normalize_block(
+    service: &mut Value,
+    unknown: &mut UnknownKeys<'_>,
+) -> Result<(), String> {
     let connect = service.get_mut("connect");
     let Some(block) = connect.and_then(|connect| connect.get_mut(BLOCK)) else {
         return Ok(());
@@ -46,7 +49,8 @@ pub(super) fn split(definition: &Value) -> Result<(Value, Option<Sidecar>), Erro
         return Ok((value, None));
     };
     let parent = service::read(&value)?.service;
-    let block = normalize(block, shape::SERVICE, UnknownKeys::Ignore).map_err(Error::Decode)?;
+    let block =
+        normalize(block, shape::SERVICE, &mut UnknownKeys::Ignore).map_err(Error::Decode)?;
     let Value::Object(mut fields) = block else {
         return Err(Error::Decode(format!("{BLOCK}: expected an object")));
     };
@@ -222,7 +226,7 @@ mod tests {
     use crate::service_definition::Kind;
 
     fn split(value: Value) -> Result<(RawDefinition, Option<Sidecar>), Error> {
-        RawDefinition::service(value)?.split()
+        RawDefinition::service(value)?.0.split()
     }
 
     #[test]
@@ -396,8 +400,7 @@ mod tests {
     #[test]
     fn clients_cannot_mark_a_service_as_a_sidecar() {
         let web = json!({"Name": "web", "LocallyRegisteredAsSidecar": true});
-        let why = split(web).unwrap_err().to_string();
-        assert!(why.contains("unknown field"), "{why}");
+        assert!(!split(web).unwrap().0.to_service().unwrap().sidecar);
     }
 
     #[test]

@@ -6,11 +6,11 @@ use super::{CheckDefinition, Error, Kind, RawDefinition, ServiceDefinition, Tls}
 use agent_state::{CheckStatus, Weights};
 
 fn service(value: Value) -> Result<ServiceDefinition, Error> {
-    RawDefinition::service(value)?.to_service()
+    RawDefinition::service(value)?.0.to_service()
 }
 
 fn check(value: Value) -> Result<CheckDefinition, Error> {
-    RawDefinition::check(value)?.to_check()
+    RawDefinition::check(value)?.0.to_check()
 }
 
 fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
@@ -54,9 +54,18 @@ fn api_and_file_spellings_give_the_same_service() {
 }
 
 #[test]
-fn unknown_keys_are_errors() {
-    let why = refusal(service(json!({"Name": "web", "Prot": 80})));
-    assert!(why.ends_with("json: unknown field \"Prot\""), "{why}");
+fn unknown_keys_of_the_api_are_named_and_leave_no_service_without_its_check() {
+    let sidecar = json!({"SidecarService": {"Tag": "a", "New": ""}});
+    let web = json!({"Name": "web", "Prot": 80, "Connect": sidecar});
+    assert_eq!(RawDefinition::service(web).unwrap().1, ["Prot", "Tag"]);
+    let why = refusal(service(
+        json!({"Name": "web", "Check": {"Htp": "http://x/"}}),
+    ));
+    assert!(why.starts_with("Invalid check"), "{why}");
+}
+
+#[test]
+fn unknown_keys_of_files_are_errors() {
     let invalid =
         RawDefinition::service_in_file(json!({"name": "web", "check": {"intervall": "1s"}}));
     assert_eq!(

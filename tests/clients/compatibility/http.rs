@@ -24,7 +24,7 @@ pub(super) const DETAILS: &[&str] = &[
     "Some fields without a value are left out or empty, where Consul shows a default.",
     "Errors about malformed bodies, filters, patterns and rules are worded differently.",
     "Some invalid requests are answered with another error status, mostly 400 instead of 500.",
-    "Unknown fields in bodies are refused with 400, but ignored if their value is empty: Go's client sends those of newer versions. Sessions, discovery chains, authorization queries and OIDC callbacks ignore all.",
+    "Unknown fields in bodies are ignored [with a warning](endpoints.md#unknown-fields), where Consul often refuses them. ACL objects and intentions refuse them, unless their value is empty.",
     "Durations of ACL tokens and auth methods can be numbers of nanoseconds. Less than a millisecond is refused, because seconds were probably meant.",
     "Services without a name or of an unknown kind, unknown states of checks, and negative numbers are refused. Consul accepts them.",
     "An HTTP check whose body does not end is critical at its timeout, unless 64 KiB have arrived. In Consul, the status alone decides.",

@@ -279,40 +279,106 @@ fn send_tcp(address: SocketAddr, bytes: &[u8]) {
 }
 
 #[test]
-fn unknown_fields_of_a_body_are_refused_unless_they_are_empty() {
+fn unknown_fields_of_a_body_are_refused_only_where_they_could_do_harm() {
+    const REFUSED: (u16, bool) = (400, true);
+    const WARNED: (u16, bool) = (200, true);
+    const IGNORED: (u16, bool) = (200, false);
     let mut cluster = Cluster::new();
     let acl = "acl { enabled = true tokens { initial_management = \"root\" } }";
     cluster["A"].start(&["-server", "-bootstrap", "-hcl", acl]);
     cluster["A"].wait_for_leader();
     let http = cluster["A"].http();
     cluster["A"].wait_for_token("root");
-    let (check, query) = (
-        r#""Name": "c", "TTL": "1h""#,
-        r#""Name": "q", "Service": {"Service": "s"}"#,
-    );
-    // Method, path, valid fields, and the status for an unknown field with a value.
-    for (method, path, fields, wanted) in [
-        ("PUT", "acl/policy", r#""Name": "p""#, 400),
-        ("PUT", "acl/role", r#""Name": "r""#, 400),
-        ("PUT", "acl/token", r#""ExpirationTTL": 3600000000000"#, 400),
-        ("PUT", "agent/service/register", r#""Name": "s""#, 400),
-        ("PUT", "agent/check/register", check, 400),
+    // The status, and whether the error or the warning names the field. `@` stands for it, and `%` makes a name unique.
+    let send = |request: &str, body: &str, value: &str| {
+        let (method, path) = request.split_once(' ').expect("a method and a path");
+        let body = body.replace('@', &format!(r#""ServiceScope": {value}"#));
+        let body = body.replace('%', &value.len().to_string());
+        let reply = http.request(method, &format!("/v1/{path}?token=root"), body.as_bytes());
+        let reply = reply.expect("an answer");
+        let text = match reply.status {
+            200 => reply
+                .header("x-consul-body-warning")
+                .unwrap_or_default()
+                .to_owned(),
+            _ => reply.text(),
+        };
+        (reply.status, text.contains("\"ServiceScope\""))
+    };
+    for (request, body, wanted) in [
+        ("PUT acl/policy", r#"{"Name": "p", @}"#, REFUSED),
+        ("PUT acl/role", r#"{"Name": "r", @}"#, REFUSED),
         (
-            "PUT",
-            "catalog/register",
-            r#""Node": "n", "Address": "a""#,
-            400,
+            "PUT acl/token",
+            r#"{"ExpirationTTL": 3600000000000, @}"#,
+            REFUSED,
         ),
-        ("POST", "query", query, 400),
-        ("PUT", "session/create", r#""Node": "n", "Checks": []"#, 200),
+        (
+            "POST connect/intentions",
+            r#"{"SourceName": "a", "DestinationName": "b", "Action": "deny", @}"#,
+            REFUSED,
+        ),
+        ("PUT agent/service/register", r#"{"Name": "s", @}"#, WARNED),
+        (
+            "PUT agent/check/register",
+            r#"{"Name": "c", "TTL": "1h", @}"#,
+            WARNED,
+        ),
+        (
+            "PUT agent/check/update/c",
+            r#"{"Status": "passing", @}"#,
+            WARNED,
+        ),
+        ("PUT agent/token/agent", r#"{"Token": "root", @}"#, WARNED),
+        ("PUT agent/token/default", "{@}", REFUSED),
+        (
+            "PUT catalog/register",
+            r#"{"Node": "n", "Address": "a", @}"#,
+            WARNED,
+        ),
+        (
+            "PUT session/create",
+            r#"{"Node": "n", "Checks": [], @}"#,
+            IGNORED,
+        ),
+        (
+            "PUT catalog/deregister",
+            r#"{"Node": "n", "CheckID": "c", @}"#,
+            WARNED,
+        ),
+        ("PUT catalog/deregister", r#"{"Node": "n", @}"#, REFUSED),
+        (
+            "PUT txn",
+            r#"[{"KV": {"Verb": "delete-tree", "Key": "a", @}}]"#,
+            WARNED,
+        ),
+        (
+            "PUT txn",
+            r#"[{"KV": {"Verb": "delete-tree", @}}]"#,
+            REFUSED,
+        ),
+        (
+            "PUT operator/autopilot/configuration",
+            r#"{"MinQuorum": 1, @}"#,
+            WARNED,
+        ),
+        (
+            "POST query",
+            r#"{"Name": "q%", "Service": {"Service": "s"}, @}"#,
+            WARNED,
+        ),
     ] {
-        for (value, wanted) in [(r#"["dc2"]"#, wanted), ("[]", 200)] {
-            let body = format!(r#"{{{fields}, "ValidDatacenters": {value}}}"#);
-            let reply = http.request(method, &format!("/v1/{path}?token=root"), body.as_bytes());
-            let reply = reply.expect("an answer");
-            let is_named = reply.text().contains("unknown field \"ValidDatacenters\"");
-            let shown = format!("{path} {body}: {}", reply.text());
-            assert_eq!((reply.status, is_named), (wanted, wanted == 400), "{shown}");
-        }
+        assert_eq!(
+            send(request, body, r#"["dc2"]"#),
+            wanted,
+            "{request} {body}"
+        );
+        assert_eq!(send(request, body, "[]"), IGNORED, "{request} {body}");
     }
+    let without_config = r#"{"Provider": "consul", @}"#;
+    assert_eq!(
+        send("PUT connect/ca/configuration", without_config, "1"),
+        REFUSED
+    );
+    cluster["A"].wait_for_line("Ignored unknown fields of the body");
 }

@@ -152,19 +152,18 @@ pub(crate) async fn configuration<A: Api>(
     let body = request.json_body(server.settings()).await?;
     let malformed =
         |why: &str| Error::bad_request(format!("Error parsing autopilot config: {why}"));
-    let sent: ConfigurationBody = json::decode_strict(&body, &[]).map_err(|error| {
-        let why = error.text.trim_start_matches("Request decode failed: ");
-        malformed(why)
-    })?;
+    let (sent, unknown) =
+        json::parse_with_unknown::<ConfigurationBody>(&body, &[]).map_err(|why| malformed(&why))?;
     let config = sent.into_settings().map_err(|why| malformed(&why))?;
     let command = Command::SetAutopilot {
         config: Box::new(config),
         cas,
     };
-    match server.apply(command).await? {
-        Outcome::Bool(set) => Ok(server.json(&request.params, &set)),
-        _ => Err(unexpected()),
-    }
+    let Outcome::Bool(set) = server.apply(command).await? else {
+        return Err(unexpected());
+    };
+    let response = server.json(&request.params, &set);
+    Ok(server.with_warning("/v1/operator/autopilot/configuration", unknown, response))
 }
 
 #[derive(Serialize)]

@@ -235,11 +235,12 @@ pub(crate) async fn register<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let body: Registration = json::decode_strict(&body, bodies::IGNORED_FIELDS)?;
+    let (body, unknown) = json::decode_with_unknown::<Registration>(&body, bodies::IGNORED_FIELDS)?;
     let server = &named_in_body(server, &request.params, &body.datacenter);
     let command = body.into_command(server.datacenter())?;
     server.apply(Command::Register(Box::new(command))).await?;
-    Ok(server.json(&request.params, &true))
+    let response = server.json(&request.params, &true);
+    Ok(server.with_warning("/v1/catalog/register", unknown, response))
 }
 
 /// `PUT /v1/catalog/deregister`: removes a node, a service or a check.
@@ -249,12 +250,13 @@ pub(crate) async fn deregister<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
+    let (body, unknown) = json::decode_with_unknown(&body, bodies::IGNORED_FIELDS)?;
     let Deregistration {
         datacenter,
         node,
         serviceid,
         checkid,
-    } = json::decode_strict(&body, bodies::IGNORED_FIELDS)?;
+    } = body;
     let server = &named_in_body(server, &request.params, &datacenter);
     if node.is_empty() {
         return Err(Error::internal("Must provide node"));
@@ -267,10 +269,17 @@ pub(crate) async fn deregister<A: Api>(
         let id = checkid;
         Deregister::Check { node, id }
     } else {
+        // Whoever misspells the id of a service or check does not mean the whole node.
+        let is_selector = |name: &str| {
+            let name = name.to_ascii_lowercase();
+            name.starts_with("service") || name.starts_with("check")
+        };
+        unknown.refuse(is_selector).map_err(json::undecodable)?;
         Deregister::Node { node }
     };
     server.apply(Command::Deregister(what)).await?;
-    Ok(server.json(&request.params, &true))
+    let response = server.json(&request.params, &true);
+    Ok(server.with_warning("/v1/catalog/deregister", unknown, response))
 }
 
 /// The API of the datacenter that a body names. `?dc=` takes precedence.

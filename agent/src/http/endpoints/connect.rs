@@ -194,7 +194,11 @@ pub(crate) async fn configuration<A: Api>(
         })?,
     };
     let body = request.json_body(server.settings()).await?;
-    let sent: ConfigurationBody = json::decode_strict(&body, &[])?;
+    let (sent, unknown) = json::decode_with_unknown::<ConfigurationBody>(&body, &[])?;
+    // Whoever misspells `Config` does not mean to replace the CA by one with the defaults.
+    unknown
+        .refuse(|_| sent.config.is_empty())
+        .map_err(json::undecodable)?;
     check_enabled(server)?;
     // Programs send back what they have read.
     if !sent.state.is_empty() && known_state(server).await? != Some(sent.state) {
@@ -209,7 +213,11 @@ pub(crate) async fn configuration<A: Api>(
         cas,
     };
     match server.api().set_ca_config(update).await? {
-        true => Ok(empty(StatusCode::OK)),
+        true => Ok(server.with_warning(
+            "/v1/connect/ca/configuration",
+            unknown,
+            empty(StatusCode::OK),
+        )),
         false => Err(Error::internal(
             "the CA configuration was modified concurrently: its index does not match cas",
         )),

@@ -125,11 +125,12 @@ pub(crate) async fn update<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
+    let (body, unknown) = json::decode_with_unknown(&body, &["datacenter", "token"])?;
     let Update {
         node,
         segment: _,
         coord,
-    } = json::decode_strict(&body, &["datacenter", "token"])?;
+    } = body;
     let coord = coord.unwrap_or_default();
     let vec: [f64; DIMENSIONS] = coord
         .vec
@@ -145,5 +146,5 @@ pub(crate) async fn update<A: Api>(
         return Err(Error::internal("invalid coordinate"));
     }
     server.api().update_coordinate(&node, place).await?;
-    Ok(empty(StatusCode::OK))
+    Ok(server.with_warning("/v1/coordinate/update", unknown, empty(StatusCode::OK)))
 }

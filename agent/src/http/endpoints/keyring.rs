@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::http::error::Error;
 use crate::http::request::Request;
 use crate::http::response::{Response, empty};
+use crate::http::unknown_fields::UnknownFields;
 use crate::http::{Api, Server, json};
 use crate::node::PoolKeys;
 use agent_gossip::{KeyText, KeyringOp};
@@ -41,27 +42,28 @@ pub(crate) async fn handle<A: Api>(
             "local-only can only be used with GET requests",
         ));
     }
-    let op = match request.method.as_str() {
-        "GET" => KeyringOp::List,
+    let (op, unknown) = match request.method.as_str() {
+        "GET" => (KeyringOp::List, UnknownFields::default()),
         method => {
             let method = method.to_owned();
             let body = request.json_body(server.settings()).await?;
-            let Body { key } = json::decode_strict(&body, &[])?;
+            let (Body { key }, unknown) = json::decode_with_unknown(&body, &[])?;
             if key.is_empty() {
                 return Err(Error::bad_request("Missing key"));
             }
             let key = KeyText(key);
-            match method.as_str() {
+            let op = match method.as_str() {
                 "POST" => KeyringOp::Install(key),
                 "PUT" => KeyringOp::Use(key),
                 _ => KeyringOp::Remove(key),
-            }
+            };
+            (op, unknown)
         }
     };
     let pools = server.api().keyring(op.clone(), own_only).await?;
     refuse_errors(&pools)?;
     if op != KeyringOp::List {
-        return Ok(empty(StatusCode::OK));
+        return Ok(server.with_warning("/v1/operator/keyring", unknown, empty(StatusCode::OK)));
     }
     let views = pools.iter().map(|pool| View {
         wan: pool.wan,

@@ -111,16 +111,18 @@ pub(crate) async fn register_service<A: Api>(
     mut request: Request,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
-    let raw = RawDefinition::service(read_json(server, &mut request).await?);
-    let raw = raw
-        .map_err(local::Error::from)?
-        .with_default_token(&request.token);
+    let body = read_json(server, &mut request).await?;
+    let (raw, unknown) = RawDefinition::service(body).map_err(local::Error::from)?;
+    let (raw, unknown) = (
+        raw.with_default_token(&request.token),
+        unknown.into_iter().collect(),
+    );
     for service in raw.services().map_err(local::Error::from)? {
         server.authorize_registration(&service)?;
     }
     let replace = request.params.is_set("replace-existing-checks");
     server.api().local().register_service(&raw, replace).await?;
-    Ok(empty(StatusCode::OK))
+    Ok(server.with_warning("/v1/agent/service/register", unknown, empty(StatusCode::OK)))
 }
 
 /// `PUT /v1/agent/service/deregister/ID`.
@@ -160,10 +162,12 @@ pub(crate) async fn register_check<A: Api>(
     mut request: Request,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
-    let raw = RawDefinition::check(read_json(server, &mut request).await?);
-    let raw = raw
-        .map_err(local::Error::from)?
-        .with_default_token(&request.token);
+    let body = read_json(server, &mut request).await?;
+    let (raw, unknown) = RawDefinition::check(body).map_err(local::Error::from)?;
+    let (raw, unknown) = (
+        raw.with_default_token(&request.token),
+        unknown.into_iter().collect(),
+    );
     let check = raw.to_check().map_err(local::Error::from)?;
     match server.api().local().service(&check.service_id) {
         Some(own) => server.authorize_service_write(&own.row.service)?,
@@ -171,7 +175,7 @@ pub(crate) async fn register_check<A: Api>(
     }
     server.authorize_check_write(&check.id)?;
     server.api().local().register_check(&raw).await?;
-    Ok(empty(StatusCode::OK))
+    Ok(server.with_warning("/v1/agent/check/register", unknown, empty(StatusCode::OK)))
 }
 
 /// `PUT /v1/agent/check/deregister/ID`.
@@ -216,11 +220,11 @@ pub(crate) async fn update_check<A: Api>(
     check_scope(server.settings(), &request.params)?;
     server.authorize_check_write(&id)?;
     let body = request.json_body(server.settings()).await?;
-    let Update { status, output } = json::decode_strict(&body, &[])?;
+    let (Update { status, output }, unknown) = json::decode_with_unknown(&body, &[])?;
     let status = CheckStatus::parse(&status)
         .ok_or_else(|| Error::bad_request(format!("Invalid check status: '{status}'")))?;
     server.api().local().heartbeat(&id, status, &output).await?;
-    Ok(empty(StatusCode::OK))
+    Ok(server.with_warning("/v1/agent/check/update/", unknown, empty(StatusCode::OK)))
 }
 
 /// `PUT /v1/agent/maintenance` and `.../service/maintenance/ID`: enables or disables maintenance mode.

@@ -17,6 +17,7 @@ use crate::http::json;
 use crate::http::near_sort::NearSort;
 use crate::http::request::{Params, Request};
 use crate::http::response::{Response, empty};
+use crate::http::unknown_fields::UnknownFields;
 use crate::http::views::{HealthView, with_nulls};
 use crate::http::{Api, Server};
 use crate::node;
@@ -45,7 +46,7 @@ pub(crate) async fn all<A: Api>(
         Some(text) => unused_id(server, text).await?,
         None => server.random().uuid(),
     };
-    let query = decode(server, &mut request, id).await?;
+    let (query, unknown) = decode(server, &mut request, id).await?;
     if query.token == HIDDEN_SECRET {
         return Err(hidden_token());
     }
@@ -56,7 +57,8 @@ pub(crate) async fn all<A: Api>(
     }
     let created = Created { id: query.id };
     apply(server, PreparedQueryCommand::Create(Box::new(query))).await?;
-    Ok(server.json(&request.params, &created))
+    let response = server.json(&request.params, &created);
+    Ok(server.with_warning("/v1/query", unknown, response))
 }
 
 /// The ID in `?id=`, with which `agent migrate` keeps the IDs that applications use. It needs `acl:write`, because an ID
@@ -105,13 +107,13 @@ pub(crate) async fn one<A: Api>(
     })?;
     match request.method.as_str() {
         "PUT" => {
-            let query = decode(server, &mut request, id).await?;
+            let (query, unknown) = decode(server, &mut request, id).await?;
             // With ACLs the leader puts the stored token back.
             if query.token == HIDDEN_SECRET && !server.settings().acl {
                 return Err(hidden_token());
             }
             apply(server, PreparedQueryCommand::Update(Box::new(query))).await?;
-            Ok(empty(StatusCode::OK))
+            Ok(server.with_warning("/v1/query/", unknown, empty(StatusCode::OK)))
         }
         "DELETE" => {
             apply(server, PreparedQueryCommand::Delete(id)).await?;
@@ -347,10 +349,10 @@ async fn decode<A: Api>(
     server: &Server<A>,
     request: &mut Request,
     id: Uuid,
-) -> Result<PreparedQuery, Error> {
+) -> Result<(PreparedQuery, UnknownFields), Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let body: Body = json::decode_strict(&body, &["id"])?;
+    let (body, unknown) = json::decode_with_unknown::<Body>(&body, &["id"])?;
     let failover = &body.service.failover;
     if !failover.targets.is_empty() && (failover.nearestn > 0 || !failover.datacenters.is_empty()) {
         return Err(Error::internal(
@@ -360,7 +362,7 @@ async fn decode<A: Api>(
     let query = body.into_query(id);
     prepared::check(&query)
         .map_err(|why| Error::internal(format!("Invalid prepared query: {why}")))?;
-    Ok(query)
+    Ok((query, unknown))
 }
 
 #[derive(Deserialize, Default)]

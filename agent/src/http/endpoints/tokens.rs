@@ -34,13 +34,17 @@ pub(crate) async fn set_agent_token<A: Api>(
     let of = TokenUse::parse(&name);
     let of = of.ok_or_else(|| Error::not_found(format!("Token {name:?} is unknown")))?;
     let body = request.json_body(server.settings()).await?;
-    let Body { token } = json::decode_strict(&body, &[])?;
+    let (Body { token }, unknown) = json::decode_with_unknown(&body, &[])?;
+    // Whoever misspells `Token` does not mean to remove the token.
+    unknown
+        .refuse(|_| token.is_empty())
+        .map_err(json::undecodable)?;
     let api = server.api().as_agent();
     server
         .wait_for_disk(move || api.set_token(of, &token))
         .await??;
     tracing::info!(target: "agent", "Updated agent's ACL token: token={name}");
-    Ok(empty(StatusCode::OK))
+    Ok(server.with_warning("/v1/agent/token/", unknown, empty(StatusCode::OK)))
 }
 
 #[derive(Deserialize, Default)]

@@ -16,6 +16,7 @@ use crate::http::error::Error;
 use crate::http::json;
 use crate::http::request::Request;
 use crate::http::response::Response;
+use crate::http::unknown_fields::UnknownFields;
 use crate::http::views::{CheckView, NodeService, with_nulls};
 use crate::http::{Api, Server, Settings, key_names};
 use agent_state::{
@@ -38,20 +39,39 @@ pub(crate) async fn handle<A: Api>(
     let limit = settings.txn_max_req_len.max(value_max);
     let body = request.body(limit, Some("txn_max_req_len")).await?;
     let body = crate::http::request::ready_to_decode(body).await;
-    let bodies: Vec<OpBody> = json::parse_strict(&body, super::catalog::bodies::IGNORED_FIELDS)
+    let (bodies, unknown) = decode(&body)
         .map_err(|reason| Error::bad_request(format!("Failed to parse body: {reason}")))?;
     let ops = read_ops(bodies, value_max)?;
     let ops = check_ops(ops, server.datacenter(), settings);
+    let response = run(server, &request, ops).await?;
+    Ok(server.with_warning("/v1/txn", unknown, response))
+}
+
+fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), String> {
+    let (bodies, unknown): (Vec<OpBody>, _) =
+        json::parse_with_unknown(body, super::catalog::bodies::IGNORED_FIELDS)?;
+    // Whoever misspells the key of a tree does not mean all keys.
+    let mut of_keys = bodies.iter().filter_map(|body| body.kv.as_ref());
+    let deletes_all = of_keys.any(|kv| kv.verb == "delete-tree" && kv.key.is_empty());
+    unknown.refuse(|_| deletes_all)?;
+    Ok((bodies, unknown))
+}
+
+async fn run<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    ops: Vec<Result<TxnOp, String>>,
+) -> Result<Response, Error> {
     if ops.iter().any(Result::is_err) {
-        return invalid(server, &request, ops).await;
+        return invalid(server, request, ops).await;
     }
     let ops: Vec<TxnOp> = ops.into_iter().flatten().collect();
     if ops.iter().all(TxnOp::is_read) {
-        return read(server, &request, ops).await;
+        return read(server, request, ops).await;
     }
     match server.propose(Command::Txn(ops)).await? {
-        Outcome::Txn(results) => Ok(done(server, &request, &results, None)),
-        Outcome::TxnFailed(errors) => Ok(failed(server, &request, &errors, None)),
+        Outcome::Txn(results) => Ok(done(server, request, &results, None)),
+        Outcome::TxnFailed(errors) => Ok(failed(server, request, &errors, None)),
         Outcome::Error { text, .. } => Err(Error::internal(text)),
         _ => Err(unexpected()),
     }

@@ -15,7 +15,7 @@ async fn run(value: Value) -> (CheckStatus, String) {
     let mut value = value;
     value["Name"] = json!("c");
     value["Interval"] = json!("10s");
-    let definition = RawDefinition::check(value).expect("an object").to_check();
+    let definition = RawDefinition::check(value).expect("an object").0.to_check();
     super::run(&Env::real(), &definition.expect("valid"), None, 4096).await
 }
 

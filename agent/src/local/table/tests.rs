@@ -17,7 +17,7 @@ mod exposed;
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn service(value: Value) -> ServiceDefinition {
-    let raw = RawDefinition::service(value).expect("an object");
+    let (raw, _) = RawDefinition::service(value).expect("an object");
     raw.to_service().expect("valid")
 }
 
@@ -58,7 +58,7 @@ impl TestTable {
     }
 
     fn check(&mut self, value: Value) {
-        let definition = RawDefinition::check(value).expect("an object").to_check();
+        let definition = RawDefinition::check(value).expect("an object").0.to_check();
         let definition = Arc::new(definition.expect("valid"));
         self.table.put_check(definition, Source::Api, self.now);
     }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use super::decode_body;
+use super::IGNORED_FIELDS;
 use super::tokens::TokenView;
 use crate::http::error::Error;
 use crate::http::request::Request;
 use crate::http::response::Response;
-use crate::http::{Api, Server};
+use crate::http::{Api, Server, json};
 use agent_acl::login::{Login, OidcCallback, OidcStart};
 use agent_state::ANONYMOUS_SECRET;
 use agent_types::Secret;
@@ -27,7 +27,8 @@ pub(super) async fn login<A: Api>(
     server: &Server<A>,
     mut request: Request,
 ) -> Result<Response, Error> {
-    let sent: Body = decode_body(server, &mut request).await?;
+    let body = request.json_body(server.settings()).await?;
+    let (sent, unknown) = json::decode_with_unknown::<Body>(&body, IGNORED_FIELDS)?;
     let login = Login {
         method: sent.authmethod,
         bearer: Secret(sent.bearertoken),
@@ -38,7 +39,8 @@ pub(super) async fn login<A: Api>(
     }
     let done = server.api().login(login).await?;
     let view = TokenView::of(&done.token, &done.names);
-    Ok(server.json(&request.params, &view))
+    let response = server.json(&request.params, &view);
+    Ok(server.with_warning("/v1/acl/login", unknown, response))
 }
 
 #[derive(Default, Deserialize)]
@@ -60,7 +62,8 @@ pub(super) async fn oidc_auth_url<A: Api>(
         #[serde(rename = "AuthURL")]
         url: String,
     }
-    let sent: StartBody = decode_body(server, &mut request).await?;
+    let body = request.json_body(server.settings()).await?;
+    let (sent, unknown) = json::decode_with_unknown::<StartBody>(&body, IGNORED_FIELDS)?;
     let start = OidcStart {
         method: sent.authmethod,
         redirect_uri: sent.redirecturi,
@@ -71,7 +74,8 @@ pub(super) async fn oidc_auth_url<A: Api>(
         return Err(Error::bad_request(why));
     }
     let url = server.api().oidc_login_page(start).await?;
-    Ok(server.json(&request.params, &View { url }))
+    let response = server.json(&request.params, &View { url });
+    Ok(server.with_warning("/v1/acl/oidc/auth-url", unknown, response))
 }
 
 #[derive(Default, Deserialize)]
@@ -90,7 +94,7 @@ pub(super) async fn oidc_callback<A: Api>(
 ) -> Result<Response, Error> {
     // Pages send along what the provider has added to the URL.
     let body = request.json_body(server.settings()).await?;
-    let sent: CallbackBody = crate::http::json::decode(&body)?;
+    let sent: CallbackBody = json::decode(&body)?;
     let callback = OidcCallback {
         method: sent.authmethod,
         state: Secret(sent.state),

@@ -1,0 +1,112 @@
+//! Fields of a request's body that the agent does not know, and the warning about them.
+//!
+//! Programs send such fields, so they are ignored. ACL objects, intentions and config entries refuse them instead, see
+//! [`super::json::decode_strict`].
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
+use super::response::{Response, Value};
+
+/// The response header that names the ignored fields.
+const WARNING: &str = "X-Consul-Body-Warning";
+
+/// Most fields in a warning, and most characters of each. Proxies limit the size of headers.
+const NAMES_MAX: usize = 8;
+const NAME_CHARS_MAX: usize = 64;
+
+/// Most warnings that are remembered as logged. Beyond that, all are logged once more.
+const LOGGED_MAX: usize = 256;
+
+/// The unknown fields of a body that have a value, as the body spells them.
+#[derive(Debug, Default, PartialEq, Eq)]
+#[must_use = "the response must name them"]
+pub(super) struct UnknownFields(Vec<String>);
+
+/// The warnings that are in the log. A program sends the same body again and again.
+#[derive(Default)]
+pub(super) struct LoggedWarnings(Mutex<BTreeSet<(&'static str, String)>>);
+
+impl FromIterator<String> for UnknownFields {
+    /// Takes the first few different names.
+    fn from_iter<T: IntoIterator<Item = String>>(names: T) -> Self {
+        let mut seen = BTreeSet::new();
+        let names = names.into_iter().filter(|name| seen.insert(name.clone()));
+        Self(names.take(NAMES_MAX).collect())
+    }
+}
+
+impl UnknownFields {
+    /// The same fields in another spelling.
+    pub(super) fn map(self, spell: impl Fn(&str) -> String) -> Self {
+        Self(self.0.iter().map(|name| spell(name)).collect())
+    }
+
+    /// Refuses the first field that `is_unsafe` selects, for requests that would do harm without it.
+    ///
+    /// # Errors
+    /// The reason, with Go's text.
+    pub(super) fn refuse(&self, is_unsafe: impl Fn(&str) -> bool) -> Result<(), String> {
+        match self.0.iter().find(|name| is_unsafe(name)) {
+            Some(name) => Err(format!("json: unknown field {name:?}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Names the fields in the response, and the first time in the log.
+    pub(super) fn warn(
+        self,
+        logged: &LoggedWarnings,
+        endpoint: &'static str,
+        mut response: Response,
+    ) -> Response {
+        let Some(text) = self.warning() else {
+            return response;
+        };
+        if logged.is_new(endpoint, &text) {
+            tracing::warn!(target: "http", url = endpoint, "{text}");
+        }
+        response.set(WARNING, Value::Text(text));
+        response
+    }
+
+    /// The warning, in characters that a header may have.
+    fn warning(&self) -> Option<String> {
+        let printable = |c: char| if matches!(c, ' '..='~') { c } else { '?' };
+        let names = self.0.iter().map(|name| {
+            let name: String = name.chars().take(NAME_CHARS_MAX).map(printable).collect();
+            format!("{name:?}")
+        });
+        let names = names.collect::<Vec<_>>().join(", ");
+        (!names.is_empty()).then(|| format!("Ignored unknown fields of the body: {names}"))
+    }
+}
+
+impl LoggedWarnings {
+    fn is_new(&self, endpoint: &'static str, text: &str) -> bool {
+        // No operation under the lock can panic half way.
+        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged.len() >= LOGGED_MAX {
+            logged.clear();
+        }
+        logged.insert((endpoint, text.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_is_short_and_fits_into_a_header() {
+        let warning = |names: &[&str]| {
+            let names = names.iter().map(|name| (*name).to_owned());
+            names.collect::<UnknownFields>().warning()
+        };
+        assert_eq!(warning(&[]), None);
+        let wanted = r#"Ignored unknown fields of the body: "a", "b??c: ?""#;
+        assert_eq!(warning(&["a", "b\r\nc: ä", "a"]).as_deref(), Some(wanted));
+        let many: UnknownFields = (0..1000).map(|n| format!("{n:0900}")).collect();
+        assert!(many.warning().unwrap().len() < 1000);
+    }
+}
