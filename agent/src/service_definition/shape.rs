@@ -4,6 +4,7 @@ use serde_json::{Map, Value};
 
 use agent_state::entries::central_config::is_empty;
 use agent_types::document::normalize_key;
+use agent_types::duration;
 
 /// The type of a field's value.
 #[derive(Debug, Clone, Copy)]
@@ -162,10 +163,18 @@ pub(super) fn normalize(
     Ok(Value::Object(result))
 }
 
-/// Whether a block sets nothing.
-fn is_blank(value: &Value) -> bool {
-    match value {
-        Value::Object(fields) => fields.values().all(is_empty),
+/// Whether a check has only Go's zero values, which for a duration is `"0s"`.
+fn is_blank(check: &Value) -> bool {
+    let is_zero_time = |key: &str, value: &Value| {
+        let name = normalize_key(key);
+        let is_time = |(field, shape): &(&str, Shape)| *field == name && matches!(shape, Time);
+        let time = value.as_str().and_then(|text| duration::parse(text).ok());
+        CHECK.iter().any(is_time) && time.is_some_and(|time| time.is_zero())
+    };
+    match check {
+        Value::Object(fields) => fields
+            .iter()
+            .all(|(key, value)| is_empty(value) || is_zero_time(key, value)),
         Value::Array(list) => matches!(&list[..], [only] if is_blank(only)),
         _ => false,
     }

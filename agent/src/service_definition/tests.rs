@@ -65,6 +65,25 @@ fn unknown_keys_of_the_api_are_named_and_leave_no_service_without_its_check() {
 }
 
 #[test]
+fn an_empty_check_is_no_check() {
+    for check in [
+        json!({}),
+        json!({"TTL": "0s", "Interval": "0s", "Timeout": 0, "HTTP": ""}),
+    ] {
+        let web =
+            json!({"Name": "web", "Check": check, "Connect": {"SidecarService": {"Check": check}}});
+        let services = RawDefinition::service(web).unwrap().0.services().unwrap();
+        // The sidecar gets its default checks.
+        assert_eq!(
+            [services[0].checks.len(), services[1].checks.len()],
+            [0, 2],
+            "{check}"
+        );
+    }
+    refusal(service(json!({"Name": "web", "Check": {"Name": "0s"}})));
+}
+
+#[test]
 fn unknown_keys_of_files_are_errors() {
     let invalid =
         RawDefinition::service_in_file(json!({"name": "web", "check": {"intervall": "1s"}}));
