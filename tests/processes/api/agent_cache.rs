@@ -1,7 +1,7 @@
 //! A client agent shields the servers: it shares blocking queries, and answers from its cache while they are away.
 
 use std::io::{self, Write as _};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -80,6 +80,19 @@ fn register(server: &Agent, node: u8) {
 
 fn instances(reply: &Reply) -> usize {
     reply.json().as_array().expect("a list").len()
+}
+
+#[test]
+fn a_forwarded_request_is_answered_after_its_client_has_closed_the_sending_side() {
+    let cluster = server_and_client("", "");
+    let mut stream = TcpStream::connect(cluster["B"].http().address).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    stream
+        .write_all(b"PUT /v1/kv/a HTTP/1.0\r\nContent-Length: 1\r\n\r\nx")
+        .unwrap();
+    stream.shutdown(Shutdown::Write).unwrap();
+    let response = io::read_to_string(stream).unwrap();
+    assert!(response.ends_with("\r\n\r\ntrue"), "{response}");
 }
 
 #[test]

@@ -139,7 +139,7 @@ async fn requests<A: Api>(
     }
 }
 
-/// The response to a request; `None` if the client disconnected meanwhile.
+/// The response to a request; `None` if the client has abandoned it.
 fn answer<A: Api>(
     server: &Server<A>,
     http1: &Http1Stream,
@@ -151,7 +151,7 @@ fn answer<A: Api>(
         tokio::select! {
             biased;
             response = response => Some(response),
-            () = http1.closed_by_client() => None,
+            () = http1.abandoned() => None,
         }
     }
 }

@@ -81,6 +81,8 @@ struct Inner {
     body: RemainingBody,
     /// The rest of the `100 Continue` that the client expects before it sends the body.
     pending_continue: &'static [u8],
+    /// Whether the current request may be a blocking query.
+    may_block: bool,
     /// Of the current request, if they are kept.
     client_headers: Option<Box<ClientHeaders>>,
 }
@@ -110,6 +112,7 @@ impl Http1Stream {
             buffer: Vec::new(),
             body: RemainingBody::Known(0),
             pending_continue: b"",
+            may_block: false,
             client_headers: None,
         })))
     }
@@ -151,9 +154,22 @@ impl Http1Stream {
         Ok(body.into())
     }
 
-    /// Returns when the client has closed the connection. Reads ahead, but not into an unread body.
+    /// Returns when the client has closed its side of the connection. Reads ahead, but not into an unread body.
     pub(crate) async fn closed_by_client(&self) {
-        poll_fn(|context| self.lock().poll_closed_by_client(context)).await;
+        poll_fn(|context| self.lock().poll_end_of_input(context).map(drop)).await;
+    }
+
+    /// Returns when the current request is to be cancelled: the connection has failed, or the client of a blocking query
+    /// has closed its side. Other clients may do that and still wait for the response, as netcat does.
+    pub(crate) async fn abandoned(&self) {
+        poll_fn(|context| {
+            let mut inner = self.lock();
+            match ready!(inner.poll_end_of_input(context)) {
+                Ok(()) if !inner.may_block => Poll::Pending,
+                Ok(()) | Err(_) => Poll::Ready(()),
+            }
+        })
+        .await;
     }
 
     /// Whether the current request has been received completely.
@@ -260,6 +276,7 @@ impl Inner {
                             **kept = ClientHeaders::parse(&self.buffer[..used]);
                         }
                         self.take(used);
+                        self.may_block = head.may_block();
                         self.body = match head.length {
                             BodyLength::Known(bytes) => RemainingBody::Known(bytes),
                             BodyLength::Chunked => {
@@ -359,15 +376,14 @@ impl Inner {
         }
     }
 
-    fn poll_closed_by_client(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    fn poll_end_of_input(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         // The response is not ready, and may not be for minutes.
         if self.buffer.is_empty() {
             self.buffer = Vec::new();
         }
         while self.body.is_over() && self.buffer.len() < self.head_bytes_max {
-            match ready!(self.poll_fill(context)) {
-                Ok(0) | Err(_) => return Poll::Ready(()),
-                Ok(_) => {}
+            if ready!(self.poll_fill(context))? == 0 {
+                return Poll::Ready(Ok(()));
             }
         }
         Poll::Pending

@@ -199,6 +199,34 @@ async fn a_disconnected_client_ends_its_blocking_query() {
     }
 }
 
+/// netcat closes its sending side after the request.
+#[tokio::test]
+async fn the_end_of_the_input_cancels_only_blocking_queries() {
+    let (mut client, stream) = tokio::io::duplex(1024);
+    let http1 = server::http1::Http1Stream::new(Box::new(stream), 4096, 0);
+    let requests = [
+        ("/v1/kv/a", false),
+        ("/v1/kv/a?index=0&wait=1s", false),
+        ("/v1/kv/index=7?raw", false),
+        ("/v1/kv/a?raw&index=7", true),
+        ("/v1/agent/service/a?hash=1f", true),
+    ];
+    for (target, _) in requests {
+        let request = format!("GET {target} HTTP/1.1\r\nHost: x\r\n\r\n");
+        client.write_all(request.as_bytes()).await.unwrap();
+    }
+    client.shutdown().await.unwrap();
+    for (target, is_cancelled) in requests {
+        let head = http1.head().await.unwrap().unwrap().unwrap();
+        assert_eq!(head.target, target);
+        assert_eq!(
+            http1.abandoned().now_or_never().is_some(),
+            is_cancelled,
+            "{target}"
+        );
+    }
+}
+
 /// A process whose TLS settings can change.
 #[derive(Default)]
 struct ReloadableProcess(AtomicU64);

@@ -43,6 +43,18 @@ pub(crate) struct RequestHead {
     pub(crate) token: Option<Secret>,
 }
 
+impl RequestHead {
+    /// Whether it has a parameter with which a read waits for a change.
+    pub(super) fn may_block(&self) -> bool {
+        let waits = |pair: &str| match pair.split_once('=') {
+            Some(("index" | "hash", value)) => !matches!(value, "" | "0"),
+            _ => false,
+        };
+        let query = self.target.split_once('?');
+        query.is_some_and(|(_, query)| query.split('&').any(waits))
+    }
+}
+
 /// A header of Consul Enterprise, by its name after `X-Consul-`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EnterpriseHeader {
