@@ -8,6 +8,9 @@ use super::Signed;
 /// Maximum number of cached certificates. A service beyond it costs another request; no agent has as many services.
 const CAPACITY: usize = 1024;
 
+/// Longest name of a service that is cached, in bytes. An entry exists before anybody has checked the request's token.
+const NAME_BYTES_MAX: usize = 1024;
+
 /// A service's certificate and private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leaf {
@@ -57,6 +60,9 @@ struct Slots {
 impl LeafCache {
     /// Returns the entry for a service's certificate with these host names, and creates it if necessary.
     pub(crate) fn slot(&self, service: &str, hosts: &[String]) -> Slot {
+        if service.len() > NAME_BYTES_MAX {
+            return Slot::default();
+        }
         let key = (service.to_owned(), hosts.to_vec());
         // The map is consistent even after a panic.
         let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -84,6 +90,13 @@ impl LeafCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_oversized_name_is_not_kept() {
+        let cache = LeafCache::default();
+        let is_kept = |name: &str| Arc::ptr_eq(&cache.slot(name, &[]), &cache.slot(name, &[]));
+        assert!(is_kept("web") && !is_kept(&"n".repeat(NAME_BYTES_MAX + 1)));
+    }
 
     fn leaf() -> Leaf {
         Leaf {

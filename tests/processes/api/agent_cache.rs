@@ -213,6 +213,13 @@ fn cached_results_follow_changes_and_outlast_the_servers() {
                 .ok_or(format!("{seen:?}"))
         });
     };
+    let oversized = format!("/v1/health/service/{}?cached", "n".repeat(60_000));
+    for _ in 0..2 {
+        assert_eq!(
+            client.get(&oversized).unwrap().header("x-cache"),
+            Some("MISS")
+        );
+    }
     let first = client.get(WEB).unwrap();
     assert_eq!(
         (first.header("x-cache"), instances(&first)),

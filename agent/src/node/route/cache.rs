@@ -3,9 +3,9 @@
 //! Each entry has a task that keeps it up to date with a blocking query. While no server with a leader answers, the
 //! entry keeps its last result, and its age grows.
 
+mod entries;
 mod known;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,10 +20,11 @@ use crate::node::limits::Operation;
 use crate::node::{Error, Found, Node, ReadOptions, Reply};
 use agent_env::Backoff;
 use agent_state::Query;
+use entries::Entries;
 use known::Known;
 
-/// Most entries. Beyond that, the one that was read longest ago is dropped.
-const ENTRIES_MAX: usize = 4096;
+/// Longest query that is cached, with its token. A server, too, keeps copies of it for as long as the entry exists.
+const KEY_BYTES_MAX: usize = 2048;
 
 /// Time without a read after which an entry is dropped. Consul's value.
 const UNUSED_TIME_MAX: Duration = Duration::from_secs(72 * 3600);
@@ -46,9 +47,9 @@ pub struct CacheControl {
     pub stale_if_error: Option<u32>,
 }
 
-/// The entries of the agent cache, with the time of their last read.
+/// The agent cache.
 #[derive(Default)]
-pub(in crate::node) struct Cache(Mutex<BTreeMap<Key, (Instant, Arc<Entry>)>>);
+pub(in crate::node) struct Cache(Mutex<Entries<Key, Arc<Entry>>>);
 
 struct Entry {
     state: watch::Receiver<State>,
@@ -63,13 +64,20 @@ enum State {
     Failed(Error),
 }
 
+impl Entry {
+    /// Whether `state` is that of this entry, and not of an earlier one with the same key.
+    fn has(&self, state: &watch::Sender<State>) -> bool {
+        self.state.same_channel(&state.subscribe())
+    }
+}
+
 impl Cache {
     /// Drops all entries, and ends their tasks.
     pub(in crate::node) fn clear(&self) {
-        self.entries().clear();
+        *self.entries() = Entries::default();
     }
 
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<Key, (Instant, Arc<Entry>)>> {
+    fn entries(&self) -> MutexGuard<'_, Entries<Key, Arc<Entry>>> {
         // A panic leaves no change half done.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -83,7 +91,9 @@ impl Node {
         options: &ReadOptions,
         control: CacheControl,
     ) -> Result<Found, Error> {
-        let entry = self.cache_entry(query)?;
+        let Some(entry) = self.cache_entry(query)? else {
+            return Box::pin(self.read_forwarded(query, options)).await;
+        };
         let mut changes = entry.state.clone();
         let has_result = |state: &State| match state {
             State::Loading => false,
@@ -132,20 +142,16 @@ impl Node {
         Ok(found)
     }
 
-    /// The entry for a query, which is created if necessary.
-    fn cache_entry(&self, query: &Query) -> Result<Arc<Entry>, Error> {
+    /// The entry for a query, which is created if necessary; `None` if the query is too long.
+    fn cache_entry(&self, query: &Query) -> Result<Option<Arc<Entry>>, Error> {
         let key = self.key_of(query, &ReadOptions::default());
         let mut entries = self.inner.forwarded.cache.entries();
-        if let Some((used, entry)) = entries.get_mut(&key) {
-            *used = Instant::now();
-            return Ok(entry.clone());
+        if let Some(entry) = entries.read(&key, Instant::now()) {
+            return Ok(Some(entry.clone()));
         }
         self.check_rate_limit(|| Operation::of_query(query))?;
-        if entries.len() >= ENTRIES_MAX {
-            let oldest = entries.iter().min_by_key(|(_, (used, _))| *used);
-            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
-                entries.remove(&oldest);
-            }
+        if key.bytes() > KEY_BYTES_MAX {
+            return Ok(None);
         }
         let (sender, state) = watch::channel(State::Loading);
         let refresh = self.clone().refresh(key.clone(), query.clone(), sender);
@@ -153,8 +159,8 @@ impl Node {
             state,
             _refresh: AbortOnDropHandle::new(tokio::spawn(self.env().threads.pooled(refresh))),
         });
-        entries.insert(key, (Instant::now(), entry.clone()));
-        Ok(entry)
+        entries.insert(key, entry.clone(), Instant::now());
+        Ok(Some(entry))
     }
 
     /// Keeps an entry up to date until it is of no more use.
@@ -178,6 +184,9 @@ impl Node {
                 next.is_current(),
             );
             let has_changed = known.is_none_or(|known| known.reply.index != next.reply.index);
+            if has_changed {
+                self.resize_entry(&key, &state, next.bytes());
+            }
             state.send_replace(State::Known(next.clone()));
             known = Some(next);
             self.forget_entry(&key, &state, |used| used.elapsed() > UNUSED_TIME_MAX);
@@ -223,6 +232,14 @@ impl Node {
         }
     }
 
+    /// Sets the size of the entry that `state` belongs to.
+    fn resize_entry(&self, key: &Key, state: &watch::Sender<State>, bytes: usize) {
+        let mut entries = self.inner.forwarded.cache.entries();
+        if entries.peek(key).is_some_and(|slot| slot.value.has(state)) {
+            entries.resize(key, bytes);
+        }
+    }
+
     /// Removes the entry that `state` belongs to, if the time of its last read meets a condition. Its task ends with its
     /// last reader.
     fn forget_entry(
@@ -232,10 +249,9 @@ impl Node {
         is_due: impl Fn(Instant) -> bool,
     ) {
         let mut entries = self.inner.forwarded.cache.entries();
-        let is_own = |entry: &Entry| entry.state.same_channel(&state.subscribe());
         if entries
-            .get(key)
-            .is_some_and(|(used, entry)| is_due(*used) && is_own(entry))
+            .peek(key)
+            .is_some_and(|slot| is_due(slot.used) && slot.value.has(state))
         {
             entries.remove(key);
         }

@@ -54,6 +54,18 @@ impl Default for ForwardedReads {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key(Option<Arc<str>>, Caller, Bytes);
 
+impl Key {
+    /// The length of what the caller has chosen.
+    pub(super) fn bytes(&self) -> usize {
+        let Self(datacenter, caller, read) = self;
+        let secret = match caller {
+            Caller::Agent => "",
+            Caller::Token(secret) => secret,
+        };
+        datacenter.as_deref().map_or(0, str::len) + secret.len() + read.len()
+    }
+}
+
 /// Removes the entry of a request when that has ended, or when nobody waits for it any more.
 struct InFlight {
     node: Node,

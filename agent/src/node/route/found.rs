@@ -14,7 +14,7 @@ use agent_state::{Answer, Outcome, Query, SMALL_ROWS_MAX, Store, TxnOp};
 
 /// Estimated memory of a row in an answer: pointers into the state or the name of a key, and a decoded copy.
 const STATE_ROW_BYTES: usize = 48;
-const REPLY_ROW_BYTES: usize = 640;
+pub(super) const REPLY_ROW_BYTES: usize = 640;
 
 /// The source of the answer to a query. Each method takes the query that it was found for.
 pub struct Found {

@@ -36,6 +36,9 @@ use primary::PrimaryTokens;
 /// Most tokens in a client's cache. When there are more, the cache is cleared.
 const CACHED_TOKENS_MAX: usize = 4096;
 
+/// Longest secret that is remembered as unknown. Anybody can send one, and real ones have 36 bytes.
+const UNKNOWN_SECRET_BYTES_MAX: usize = 256;
+
 /// Error message while a server without ACL support is in the cluster.
 pub(in crate::node) const OLD_SERVER: &str = "a server in this cluster runs a version without ACL support, and would stop at this command: upgrade it first";
 
@@ -195,6 +198,10 @@ impl TokenCache {
 
     pub(in crate::node) fn keep(&self, secret: &str, holder: Option<SharedResolvedToken>) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if holder.is_none() && secret.len() > UNKNOWN_SECRET_BYTES_MAX {
+            known.remove(secret);
+            return;
+        }
         if known.len() >= CACHED_TOKENS_MAX {
             known.clear();
         }
@@ -709,4 +716,19 @@ fn new_resolver(settings: &crate::config::Acl, datacenter: &str) -> Resolver {
         ..
     } = settings;
     Resolver::new(*default_policy, *enable_key_list_policy, datacenter)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_oversized_unknown_secret_is_not_kept() {
+        let cache = TokenCache::default();
+        for (bytes, is_kept) in [(36, true), (UNKNOWN_SECRET_BYTES_MAX + 1, false)] {
+            let secret = "s".repeat(bytes);
+            cache.keep(&secret, None);
+            assert_eq!(cache.find(&secret).is_some(), is_kept);
+        }
+    }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::super::cut_off::LEADERLESS_TIME_MAX;
+use super::super::found::REPLY_ROW_BYTES;
 use super::super::stale::is_current;
 use crate::node::Reply;
 
@@ -42,6 +43,14 @@ impl Known {
             reply: self.reply.clone(),
             confirmed: self.confirmed.or(Some(earlier(now, LEADERLESS_TIME_MAX))),
         }
+    }
+
+    /// About how much memory the result takes: its rows, and their texts, which may have any length.
+    pub(super) fn bytes(&self) -> usize {
+        let answer = &self.reply.answer;
+        let encoded =
+            postcard::serialize_with_flavor(answer, postcard::ser_flavors::Size::default());
+        answer.rows() * REPLY_ROW_BYTES + encoded.unwrap_or(0)
     }
 
     pub(super) fn is_current(&self) -> bool {

@@ -137,6 +137,13 @@ impl PrimaryTokens {
             old.fresh_until = now + self.ttl;
             return;
         }
+        let is_oversized = |secret: &str, fetched: &Fetched| {
+            secret.len() > super::UNKNOWN_SECRET_BYTES_MAX && !matches!(fetched, Fetched::Found(..))
+        };
+        // The request that has fetched it reads it from here, so the latest one stays.
+        if is_oversized(secret, &fetched) {
+            entries.retain(|secret, entry| !is_oversized(secret, &entry.fetched));
+        }
         if entries.len() >= CACHED_MAX {
             // Anybody can send unknown secrets, and these must not displace the valid ones.
             entries.retain(|_, entry| matches!(entry.fetched, Fetched::Found(..)));
