@@ -263,6 +263,37 @@ fn cached_results_follow_changes_and_outlast_the_servers() {
 }
 
 #[test]
+fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_away() {
+    let mut cluster = server_and_client("", r#"performance { rpc_hold_timeout = "1h" }"#);
+    register(&cluster["A"], 1);
+    let query = br#"{"Name": "q", "Service": {"Service": "web"}}"#;
+    cluster["A"]
+        .http()
+        .request("POST", "/v1/query", query)
+        .unwrap();
+    let client = cluster["B"].http();
+    let path = "/v1/query/q/execute?cached";
+    assert_eq!(client.get(path).unwrap().status, 200);
+    wait_for_blocking_queries(&cluster["A"], 2);
+    cluster["A"].kill();
+    eventually("the client knows", || {
+        match client.get(path).unwrap().header("age") {
+            Some("0") | None => Err("the result counts as current"),
+            Some(_) => Ok(()),
+        }
+    });
+    eventually("the stale result is served", || {
+        let mut stream = TcpStream::connect(client.address)?;
+        stream.set_read_timeout(Some(DEADLINE / 4))?;
+        let control = "Cache-Control: max-age=1, stale-if-error=3600";
+        write!(stream, "GET {path} HTTP/1.0\r\n{control}\r\n\r\n")?;
+        let response = io::read_to_string(stream)?;
+        assert!(response.contains("127.1.0.1"), "{response}");
+        Ok::<_, io::Error>(())
+    });
+}
+
+#[test]
 fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
     let cluster = server_and_client(WITH_ACLS, "");
     let (server, client) = (&cluster["A"], &cluster["B"]);

@@ -126,7 +126,9 @@ impl Node {
                 .map(Found::from);
         }
         let is_below = |seconds: u32| age < Duration::from_secs(seconds.into());
-        if is_hit && !control.max_age.is_none_or(is_below) {
+        // The refresh has failed already. Another attempt would hold each request for `rpc_hold_timeout`.
+        let is_excused = !known.is_current() && control.stale_if_error.is_some_and(is_below);
+        if is_hit && !is_excused && !control.max_age.is_none_or(is_below) {
             match Box::pin(self.read_from_servers(query, options)).await {
                 Ok(fresh) => return Ok(fresh.into()),
                 Err(error @ Error::Denied(_)) => return Err(error),
