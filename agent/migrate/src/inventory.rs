@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
 
 use crate::Kind;
@@ -19,6 +20,9 @@ const COMPUTED: [&str; 5] = ["CreateIndex", "ModifyIndex", "Hash", "CreateTime",
 const BOUND_GATEWAY: &str = "bound-api-gateway";
 /// The kind of config entry that has the intentions.
 const INTENTIONS: &str = "service-intentions";
+
+/// Shortest remaining life of a token that is copied. A new token must live for a minute; the rest is for clocks that differ.
+const TOKEN_LIFE_MIN: SignedDuration = SignedDuration::from_secs(70);
 
 /// The inventories of both sides.
 pub(crate) fn inventories(kind: Kind, old: &[Value], new: &[Value]) -> (Inventory, Inventory) {
@@ -184,6 +188,28 @@ fn settle_secrets(old: &mut Inventory, new: &Inventory) {
             });
         } else {
             old.objects.insert(accessor, object);
+        }
+    }
+}
+
+/// Leaves out the tokens that expire too soon to be created on the new side.
+pub(crate) fn leave_out_expiring(old: &mut Inventory, new: &Inventory, now: Timestamp) {
+    let expires_soon = |token: &Object| {
+        let end = token
+            .at_creation
+            .get("ExpirationTime")
+            .and_then(Value::as_str);
+        let end = end.and_then(|text| text.parse::<Timestamp>().ok());
+        // Go's zero time stands for none.
+        end.is_some_and(|end| {
+            end > Timestamp::UNIX_EPOCH && end.duration_since(now) < TOKEN_LIFE_MIN
+        })
+    };
+    for (accessor, token) in std::mem::take(&mut old.objects) {
+        if expires_soon(&token) && !new.objects.contains_key(&accessor) {
+            old.leave_out(accessor, "it expires in about a minute or less, and no token can be created for so short a time");
+        } else {
+            old.objects.insert(accessor, token);
         }
     }
 }

@@ -117,6 +117,9 @@ impl Objects<'_> {
             Kind::Nodes => catalog::inventories(self.scope, &old.rows, &new.rows),
             kind => inventory::inventories(kind, &old.rows, &new.rows),
         };
+        if self.kind == Kind::Tokens {
+            inventory::leave_out_expiring(&mut old, &new, jiff::Timestamp::now());
+        }
         if self.kind == Kind::Intentions && !old.objects.is_empty() && self.new.is_consul().await? {
             inventory::strip_intention_ids(&mut old);
         }

@@ -50,6 +50,22 @@ fn token_keeps_accessor_and_secret_and_names_its_policies() {
 }
 
 #[test]
+fn token_in_its_last_minute_is_left_out_unless_it_was_copied() {
+    let mut endless = token_row("endless", "s3");
+    endless["ExpirationTime"] = "0001-01-01T00:00:00Z".into();
+    let rows = [token_row("copied", "s1"), token_row("new", "s2"), endless];
+    for (now, wanted) in [
+        ("2029-12-31T23:58:00Z", &[][..]),
+        ("2029-12-31T23:59:01Z", &["new"]),
+    ] {
+        let (mut old, new) = inventories(Kind::Tokens, &rows, &rows[..1]);
+        leave_out_expiring(&mut old, &new, now.parse().unwrap());
+        let names: Vec<_> = old.left_out.iter().map(|one| one.name.as_str()).collect();
+        assert_eq!((&names[..], old.objects.len()), (wanted, 3 - wanted.len()));
+    }
+}
+
+#[test]
 fn tokens_of_logins_and_legacy_ones_are_named_without_their_secret() {
     let rows = [
         json!({"AccessorID": "a1", "SecretID": "s1", "AuthMethod": "jwt"}),
