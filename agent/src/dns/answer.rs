@@ -165,24 +165,36 @@ impl RecordBuilder<'_> {
         })
     }
 
+    /// The addresses of instances, or else one alias: a name with a CNAME has no other record (RFC 1034, 3.6.2).
     fn addresses(&self, instances: &[ServiceHealth], ttl: u32) -> Vec<Group> {
         let limit = match self.settings.a_record_limit {
             0 => usize::MAX,
             limit => limit,
         };
         let mut added = BTreeSet::new();
-        let groups = instances.iter().filter_map(|entry| {
+        let (mut groups, mut alias) = (Vec::new(), None);
+        for entry in instances {
             let address = match entry.service.address.as_str() {
                 "" => entry.node.address.as_str(),
                 own => own,
             };
-            let answers = address_records(self.name, address, ttl, self.kind);
-            (!answers.is_empty() && added.insert(address)).then_some(Group {
-                answers,
+            let group = Group {
+                answers: address_records(self.name, address, ttl, self.kind),
                 additionals: Vec::new(),
-            })
-        });
-        groups.take(limit).collect()
+            };
+            match group.answers.first().map(Record::record_type) {
+                Some(RecordType::CNAME) => alias = alias.or(Some(group)),
+                Some(_) if added.insert(address) => groups.push(group),
+                _ => {}
+            }
+            if groups.len() == limit {
+                break;
+            }
+        }
+        if groups.is_empty() {
+            groups.extend(alias);
+        }
+        groups
     }
 
     fn srv_records(&self, instances: &[ServiceHealth], ttl: u32) -> Vec<Group> {

@@ -17,7 +17,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
         "web.service.consul",
         "SRV",
         Same,
-        "A, AAAA, SRV, CNAME, ANY; healthy instances only",
+        "A, AAAA, SRV, CNAME, ANY; healthy instances only; one CNAME, and only if no instance has an address of the type",
     ),
     (
         "`TAG.SERVICE.service[.DC]`",

@@ -38,6 +38,26 @@ async fn domain_has_soa_and_ns_records() {
 }
 
 #[tokio::test]
+async fn a_name_has_addresses_or_one_alias() {
+    let dns = TestServer::new("");
+    let add = |node, address| dns.web(node, address, service("", 80, &[]), CheckStatus::Passing);
+    let kinds = async |kind| {
+        let answers = dns.ask("web.service.consul.", kind).await.answers;
+        answers
+            .iter()
+            .map(|record| record.record_type())
+            .collect::<Vec<_>>()
+    };
+    add("n1", "a.example.com");
+    add("n2", "b.example.com");
+    assert_eq!(kinds(RecordType::A).await, [RecordType::CNAME]);
+    add("n3", "10.0.0.3");
+    assert_eq!(kinds(RecordType::A).await, [RecordType::A]);
+    assert_eq!(kinds(RecordType::ANY).await, [RecordType::A]);
+    assert_eq!(kinds(RecordType::SRV).await.len(), 3);
+}
+
+#[tokio::test]
 async fn reverse_lookup_finds_nodes_and_services() {
     let dns = TestServer::new("");
     dns.web(
