@@ -239,13 +239,16 @@ impl RecordBuilder<'_> {
         }])
     }
 
-    /// The PTR records of an address.
+    /// The PTR records of an address: its nodes, or if it has none, its services.
     pub(super) fn pointer(&self, nodes: &[Arc<Node>], services: &[Arc<Service>]) -> Content {
         let node_names = nodes.iter().filter_map(|node| self.node_name(&node.node));
         let service_names = services
             .iter()
             .filter_map(|s| self.name_in_domain(&[&s.service, "service", self.datacenter]));
-        let names: Vec<Name> = node_names.chain(service_names).collect();
+        let mut names: Vec<Name> = node_names.collect();
+        if names.is_empty() {
+            names.extend(service_names);
+        }
         let mut groups: Vec<Group> = Vec::new();
         for name in names {
             let data = RData::PTR(PTR(name));

@@ -53,7 +53,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
         "5.0.0.10.in-addr.arpa",
         "PTR",
         Same,
-        "of nodes and services, IPv4 and IPv6",
+        "of nodes, else of services; IPv4 and IPv6",
     ),
     (
         "`SERVICE.connect[.DC]`",

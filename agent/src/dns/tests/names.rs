@@ -66,6 +66,8 @@ async fn reverse_lookup_finds_nodes_and_services() {
         service("127.0.0.8", 80, &[]),
         CheckStatus::Critical,
     );
+    let at_node_address = service("127.0.0.9", 81, &[]);
+    dns.web("n1", "127.0.0.9", at_node_address, CheckStatus::Critical);
     let ptr = |name: &'static str| dns.ask(name, RecordType::PTR);
     let got = ptr("9.0.0.127.in-addr.arpa.").await;
     assert_eq!(
