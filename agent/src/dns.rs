@@ -8,7 +8,7 @@ use futures::future::Either;
 use std::future::Future;
 
 use crate::node::{CacheControl, Node};
-use crate::rpc::{Consistency, Error, ReadOptions, Reply};
+use crate::rpc::{Error, ReadOptions, Reply};
 use agent_state::Query;
 use agent_types::Secret;
 
@@ -40,17 +40,18 @@ pub enum Reader {
 }
 
 /// Functions of a node that the DNS server uses. Tests replace it with a fake.
-pub trait Api: Send + Sync + Sized + 'static {
+pub trait Api: Clone + Send + Sync + 'static {
     /// See [`Node::for_datacenter`].
     fn at(&self, datacenter: &str) -> Self;
     /// Names of [`Node::datacenters`].
     fn datacenters(&self) -> impl Future<Output = Result<Vec<String>, Error>> + Send;
-    /// See [`Node::read`].
+    /// See [`Node::read`]; with `cache`, [`Node::find`].
     fn read(
         &self,
         reader: Reader,
         query: Query,
         options: ReadOptions,
+        cache: Option<CacheControl>,
     ) -> impl Future<Output = Result<Reply, Error>> + Send + '_;
 
     /// See [`Node::is_unchanged`].
@@ -72,10 +73,10 @@ impl Api for Node {
         reader: Reader,
         query: Query,
         options: ReadOptions,
+        cache: Option<CacheControl>,
     ) -> impl Future<Output = Result<Reply, Error>> + Send + '_ {
-        let settings = &self.config().dns;
         let node = match reader {
-            Reader::Dns if !self.config().acl.enabled && !settings.use_cache => {
+            Reader::Dns if !self.config().acl.enabled && cache.is_none() => {
                 return Either::Left(Node::read(self, query, options));
             }
             // The token may change at a reload.
@@ -83,23 +84,8 @@ impl Api for Node {
             Reader::Agent => self.as_agent(),
             Reader::Token(secret) => self.with_token(&secret.0),
         };
-        // As in Consul, the age limits prepared queries alone: all else is refreshed in the background.
-        let max_age = settings
-            .cache_max_age
-            .filter(|_| matches!(query, Query::PreparedQuery { .. }));
-        let cache = CacheControl {
-            max_age: max_age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX)),
-            stale_if_error: None,
-        };
-        // A lookup asks the leader if a result is older than `max_stale`, and the cache must not give it the same again.
-        let is_repeated = settings.allow_stale && options.consistency != Consistency::Stale;
-        // An entry for addresses would scan the catalog after each change.
-        let is_cached =
-            settings.use_cache && !is_repeated && !matches!(query, Query::AddressOwners { .. });
         Either::Right(async move {
-            let found = node
-                .find(&query, &options, is_cached.then_some(cache))
-                .await?;
+            let found = node.find(&query, &options, cache).await?;
             Ok(found.reply(&query).await)
         })
     }

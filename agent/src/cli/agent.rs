@@ -481,7 +481,8 @@ mod tests {
             "log_rotate_bytes and related settings",
             "pid_file",
             "domain",
-            "dns_config",
+            "addresses.dns",
+            "alt_domain",
             "default_query_time",
             "max_query_time",
             "raft_trailing_logs",
@@ -492,7 +493,15 @@ mod tests {
             assert!(diff.restart.contains(&key), "{key}");
         }
         // A server does not leave on SIGTERM by default.
-        assert_eq!(diff.live, ["node_meta", "leave_on_terminate", "log_level"]);
+        assert_eq!(
+            diff.live,
+            [
+                "node_meta",
+                "leave_on_terminate",
+                "dns_config and recursors",
+                "log_level"
+            ]
+        );
         assert_eq!(
             (given.ports.server, given.ports.serf_lan, given.ports.dns),
             (2, 3, Some(4))

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use agent_types::Secret;
 
-use super::{Acl, Config, LogSettings, RaftSettings, Tokens, UiConfig};
+use super::{Acl, Config, Dns, LogSettings, RaftSettings, Tokens, UiConfig};
 
 /// Keys of the settings that differ between two configurations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -68,7 +68,6 @@ impl Config {
                 grpc: "addresses.grpc and related settings",
                 expose_ports: "ports.expose_min_port and ports.expose_max_port",
                 default_intention_policy: "default_intention_policy",
-                dns: "dns_config",
                 ports: "ports",
                 join_before_bootstrap: "join_before_bootstrap",
                 retry_join: "retry_join",
@@ -109,7 +108,7 @@ impl Config {
                 primary_datacenter: "primary_datacenter",
                 translate_wan_addrs: "translate_wan_addrs",
             }
-            separate { data_dir, raft, log, acl, ui_config, }
+            separate { data_dir, raft, log, acl, ui_config, dns, }
         );
         diff.add_separate(old, new);
         diff
@@ -128,6 +127,7 @@ impl Config {
         config.watches.clone_from(&new.watches);
         config.tls.clone_from(&new.tls);
         config.rates = new.rates;
+        config.dns = reloaded_dns(&self.dns, &new.dns);
         let dashboards = &new.ui_config.dashboard_url_templates;
         config
             .ui_config
@@ -138,6 +138,15 @@ impl Config {
             ..new.acl.tokens.clone()
         };
         config
+    }
+}
+
+/// The new DNS settings, with the addresses and the domain of the old ones.
+fn reloaded_dns(old: &Dns, new: &Dns) -> Dns {
+    Dns {
+        addresses: old.addresses.clone(),
+        alt_domain: old.alt_domain.clone(),
+        ..new.clone()
     }
 }
 
@@ -170,6 +179,9 @@ impl Diff {
         if old.ui_config.dashboard_url_templates != new.ui_config.dashboard_url_templates {
             self.live.push("ui_config.dashboard_url_templates");
         }
+        if reloaded_dns(&old.dns, &new.dns) != old.dns {
+            self.live.push("dns_config and recursors");
+        }
         let LogSettings {
             level,
             json,
@@ -199,6 +211,8 @@ impl Diff {
                 without_dashboards(old) == without_dashboards(new),
                 "ui_config",
             ),
+            (old.dns.addresses == new.dns.addresses, "addresses.dns"),
+            (old.dns.alt_domain == new.dns.alt_domain, "alt_domain"),
             (*json == new.log.json, "log_json"),
             (*file == new.log.file, "log_file"),
             (

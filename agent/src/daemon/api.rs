@@ -119,6 +119,7 @@ impl Bound {
             );
             server.run(self.grpc, self.grpc_tls).boxed()
         });
+        reloader.attach_dns(Arc::clone(&dns));
         let dns = tokio::spawn(dns.run(self.dns));
         node.measure_leader(&metrics);
         node.count_requests(&metrics);

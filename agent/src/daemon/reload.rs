@@ -8,6 +8,7 @@ use super::Options;
 use super::service_manager::ServiceManager;
 use super::watches::Watches;
 use crate::config::{self, Bootstrap, Config, Loaded, Machine};
+use crate::dns;
 use crate::log::Log;
 use crate::node::{Node, ReloadError};
 
@@ -38,6 +39,8 @@ struct Inner {
     node: OnceLock<Node>,
     /// The watches of the configuration, once the API is served.
     watches: OnceLock<Watches>,
+    /// The DNS server, once it is served.
+    dns: OnceLock<Arc<dns::Server<Node>>>,
 }
 
 /// Loads and validates the configuration that the command line describes.
@@ -80,6 +83,7 @@ impl Reloader {
                 reloading: Mutex::default(),
                 node: OnceLock::new(),
                 watches: OnceLock::new(),
+                dns: OnceLock::new(),
             }),
         }
     }
@@ -95,6 +99,14 @@ impl Reloader {
         watches.apply(&self.current().watches);
         // As with the node, there is no second call.
         let _ = self.inner.watches.set(watches);
+    }
+
+    /// Sets the DNS server that applies reloaded settings.
+    pub(super) fn attach_dns(&self, dns: Arc<dns::Server<Node>>) {
+        self.inner
+            .dns
+            .get_or_init(|| dns)
+            .reload(&self.current().dns);
     }
 
     /// The current configuration.
@@ -147,6 +159,7 @@ impl Reloader {
             reloading: _,
             node,
             watches,
+            dns,
         } = &*self.inner;
         let loaded = load(flags, machine)?;
         if let Some(node) = node.get() {
@@ -168,6 +181,9 @@ impl Reloader {
             watches.apply(&loaded.config.watches);
         }
         current.store(Arc::new(old.reloaded(&loaded.config)));
+        if let Some(dns) = dns.get() {
+            dns.reload(&self.current().dns);
+        }
         tracing::info!(target: "agent", applied = diff.live.join(","), "Configuration reloaded");
         Ok(())
     }

@@ -12,6 +12,7 @@ use super::answer::{Basis, Content, Group, RecordBuilder, is_healthy, select_por
 use super::name::{Domains, NameTarget};
 use super::{Api, Reader};
 use crate::config::Dns;
+use crate::node::CacheControl;
 use crate::rpc::{self, Consistency, ReadOptions, Reply};
 use crate::translate;
 use agent_env::{Env, Random as _, SeededRandom};
@@ -170,6 +171,18 @@ impl<A: Api> Lookup<A> {
         }
     }
 
+    /// This lookup with other settings.
+    pub(super) fn with_settings(&self, settings: Dns) -> Self {
+        Self {
+            api: self.api.clone(),
+            reader: self.reader.clone(),
+            env: self.env.clone(),
+            settings,
+            domains: self.domains.clone(),
+            ..*self
+        }
+    }
+
     /// This lookup with the permissions of a token.
     pub(super) fn with_token(&self, secret: Secret) -> Self {
         Self {
@@ -285,15 +298,40 @@ impl<A: Api> Lookup<A> {
 
     async fn read_with_max_stale(&self, reader: Reader, query: Query) -> Result<Reply, rpc::Error> {
         let (stale, fresh) = (Consistency::Stale, Consistency::Default);
+        let cache = self.cache_control(&query);
         if !self.settings.allow_stale {
-            return self.api.read(reader, query, non_blocking(fresh)).await;
+            return self
+                .api
+                .read(reader, query, non_blocking(fresh), cache)
+                .await;
         }
         let (same_reader, again) = (reader.clone(), query.clone());
-        let reply = self.api.read(reader, query, non_blocking(stale)).await?;
+        let reply = self
+            .api
+            .read(reader, query, non_blocking(stale), cache)
+            .await?;
         if reply.last_contact <= self.settings.max_stale {
             return Ok(reply);
         }
-        self.api.read(same_reader, again, non_blocking(fresh)).await
+        // The cache would give the same result again.
+        self.api
+            .read(same_reader, again, non_blocking(fresh), None)
+            .await
+    }
+
+    /// How a query uses the agent cache, if it does.
+    fn cache_control(&self, query: &Query) -> Option<CacheControl> {
+        // An entry for addresses would scan the catalog after each change.
+        if !self.settings.use_cache || matches!(query, Query::AddressOwners { .. }) {
+            return None;
+        }
+        // As in Consul, the age limits prepared queries alone: all else is refreshed in the background.
+        let max_age = self.settings.cache_max_age;
+        let max_age = max_age.filter(|_| matches!(query, Query::PreparedQuery { .. }));
+        Some(CacheControl {
+            max_age: max_age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX)),
+            stale_if_error: None,
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use futures::FutureExt as _;
 use hickory_proto::op::{Message, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name};
@@ -128,14 +129,20 @@ impl Settings {
 
 /// A DNS server for any number of sockets.
 pub struct Server<A> {
-    lookup: Lookup<A>,
-    recursors: Recursors,
+    env: Env,
+    resolver: ArcSwap<Resolver<A>>,
     /// For queries by name, and for reverse lookups.
     timers: [Timer; 2],
-    cache: Mutex<AnswerCache>,
     pending: Arc<Semaphore>,
     connections: Arc<Semaphore>,
     shutdown: CancellationToken,
+}
+
+/// What depends on the settings. A reload replaces it as a whole, so no cached answer outlives its settings.
+struct Resolver<A> {
+    lookup: Lookup<A>,
+    recursors: Recursors,
+    cache: Mutex<AnswerCache>,
 }
 
 impl<A: Api> Server<A> {
@@ -157,8 +164,8 @@ impl<A: Api> Server<A> {
         } = settings;
         let timer = |name| metrics.timer(name, &[("node", &node)]);
         Arc::new(Self {
-            recursors: Recursors::new(env.clone(), dns.clone()),
-            lookup: Lookup {
+            env: env.clone(),
+            resolver: ArcSwap::from_pointee(Resolver::new(Lookup {
                 api,
                 reader: Reader::Dns,
                 env,
@@ -171,13 +178,21 @@ impl<A: Api> Server<A> {
                     datacenter,
                     node: node.clone(),
                 },
-            },
+            })),
             timers: [timer("dns.domain_query"), timer("dns.ptr_query")],
-            cache: Mutex::default(),
             pending: Arc::new(Semaphore::new(PENDING_MAX)),
             connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             shutdown,
         })
+    }
+
+    /// Applies the settings of a reload, apart from addresses and domains. Queries in progress keep the old ones.
+    pub fn reload(&self, settings: &Dns) {
+        let old = self.resolver.load();
+        if old.lookup.settings != *settings {
+            let lookup = old.lookup.with_settings(settings.clone());
+            self.resolver.store(Arc::new(Resolver::new(lookup)));
+        }
     }
 
     /// Serves queries until the shutdown.
@@ -201,7 +216,7 @@ impl<A: Api> Server<A> {
         thread: usize,
         _running: Arc<()>,
     ) {
-        let threads = &self.lookup.env.threads;
+        let threads = &self.env.threads;
         let mut buffer = vec![0; usize::from(DATAGRAM_MAX)];
         let mut ready = Vec::new();
         let next_loop = Arc::new(());
@@ -278,7 +293,7 @@ impl<A: Api> Server<A> {
         thread: usize,
         running: Arc<()>,
     ) {
-        if let Some(runtime) = self.lookup.env.threads.request_thread(thread) {
+        if let Some(runtime) = self.env.threads.request_thread(thread) {
             runtime.spawn(self.clone().datagrams(socket, thread, running));
         }
     }
@@ -296,7 +311,7 @@ impl<A: Api> Server<A> {
                         continue;
                     };
                     let server = self.clone();
-                    self.lookup.env.threads.spawn_connection(async move {
+                    self.env.threads.spawn_connection(async move {
                         let _permit = permit;
                         let shutdown = server.shutdown.clone();
                         tokio::select! {
@@ -343,14 +358,79 @@ impl<A: Api> Server<A> {
             return false;
         }
         let started = Instant::now();
-        let mut cache = self.cache();
+        let resolver = self.resolver.load();
+        let mut cache = resolver.cache();
         let cached = cache.get(question);
-        let Some(cached) = cached.filter(|cached| self.lookup.is_current(&cached.basis)) else {
+        let Some(cached) = cached.filter(|cached| resolver.lookup.is_current(&cached.basis)) else {
             return false;
         };
-        cached.answer.next(*id, self.lookup.random_numbers(), into);
+        cached
+            .answer
+            .next(*id, resolver.lookup.random_numbers(), into);
         self.timers[0].record(started.elapsed());
         true
+    }
+
+    /// Responds to an encoded query from an address; `None` if there must be no response.
+    pub(crate) async fn respond(
+        &self,
+        packet: &[u8],
+        over: Transport,
+        from: IpAddr,
+    ) -> Option<Vec<u8>> {
+        let resolver = self.resolver.load_full();
+        self.respond_from(&resolver, &resolver.lookup, packet, over, from)
+            .await
+    }
+
+    /// As [`Server::respond`], with the permissions of this token instead of the DNS token's.
+    pub(crate) async fn respond_with_token(
+        &self,
+        secret: Secret,
+        packet: &[u8],
+        over: Transport,
+        from: IpAddr,
+    ) -> Option<Vec<u8>> {
+        let resolver = self.resolver.load_full();
+        let lookup = resolver.lookup.with_token(secret);
+        self.respond_from(&resolver, &lookup, packet, over, from)
+            .await
+    }
+
+    async fn respond_from(
+        &self,
+        resolver: &Resolver<A>,
+        lookup: &Lookup<A>,
+        packet: &[u8],
+        over: Transport,
+        from: IpAddr,
+    ) -> Option<Vec<u8>> {
+        let started = Instant::now();
+        let request = match read(packet) {
+            Ok(request) => request,
+            Err(answer) => return answer,
+        };
+        let question = &request.queries[0];
+        let parsed = lookup.domains.parse(question.name(), question.query_type());
+        let timer = match parsed {
+            ParsedName::Reverse(_) => &self.timers[1],
+            _ => &self.timers[0],
+        };
+        let answer = resolver
+            .answer(lookup, &request, parsed, packet, over, from)
+            .await;
+        timer.record(started.elapsed());
+        answer
+    }
+}
+
+impl<A: Api> Resolver<A> {
+    fn new(lookup: Lookup<A>) -> Self {
+        Self {
+            recursors: Recursors::new(lookup.env.clone(), lookup.settings.clone()),
+            lookup,
+            cache: Mutex::default(),
+        }
     }
 
     /// Caches an answer, unless the question has EDNS options: these differ from question to question.
@@ -370,56 +450,6 @@ impl<A: Api> Server<A> {
     fn cache(&self) -> MutexGuard<'_, AnswerCache> {
         // After a panic, at worst the records are in another order.
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Responds to an encoded query from an address; `None` if there must be no response.
-    pub(crate) fn respond<'a>(
-        &'a self,
-        packet: &'a [u8],
-        over: Transport,
-        from: IpAddr,
-    ) -> impl Future<Output = Option<Vec<u8>>> + 'a {
-        self.respond_from(&self.lookup, packet, over, from)
-    }
-
-    /// As [`Server::respond`], with the permissions of this token instead of the DNS token's.
-    pub(crate) async fn respond_with_token(
-        &self,
-        secret: Secret,
-        packet: &[u8],
-        over: Transport,
-        from: IpAddr,
-    ) -> Option<Vec<u8>> {
-        let lookup = self.lookup.with_token(secret);
-        self.respond_from(&lookup, packet, over, from).await
-    }
-
-    async fn respond_from(
-        &self,
-        lookup: &Lookup<A>,
-        packet: &[u8],
-        over: Transport,
-        from: IpAddr,
-    ) -> Option<Vec<u8>> {
-        let started = Instant::now();
-        let request = match read(packet) {
-            Ok(request) => request,
-            Err(answer) => return answer,
-        };
-        let question = &request.queries[0];
-        let parsed = self
-            .lookup
-            .domains
-            .parse(question.name(), question.query_type());
-        let timer = match parsed {
-            ParsedName::Reverse(_) => &self.timers[1],
-            _ => &self.timers[0],
-        };
-        let answer = self
-            .answer(lookup, &request, parsed, packet, over, from)
-            .await;
-        timer.record(started.elapsed());
-        answer
     }
 
     async fn answer(

@@ -70,6 +70,7 @@ impl Api for FakeNode {
         reader: Reader,
         query: Query,
         options: ReadOptions,
+        _: Option<CacheControl>,
     ) -> Result<Reply, Error> {
         self.reads.lock().unwrap().push(options.consistency);
         if self.unknown {

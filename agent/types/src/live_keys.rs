@@ -66,9 +66,14 @@ pub const LIVE_KEYS: &[&str] = &[
     "watches",
 ];
 
-/// Whether a reload applies a change of the key at this path, in lower case.
+/// Whether a reload of any agent applies a change of the key at this path, in lower case.
 pub fn is_live(path: &str) -> bool {
     LIVE_KEYS.binary_search(&path).is_ok()
+}
+
+/// Whether a reload of this release's agent applies a change of the key. Agents before 0.4.0 need a restart for DNS.
+pub fn is_live_in_this_release(path: &str) -> bool {
+    is_live(path) || matches!(path.split('.').next(), Some("dns_config" | "recursors"))
 }
 
 #[cfg(test)]

@@ -100,3 +100,28 @@ fn a_server_without_a_leader_still_answers() {
     let found = resolve(&cluster["C"], "n1.node.consul.", RecordType::A);
     assert_eq!(data(&found), ["10.0.0.1"]);
 }
+
+#[test]
+fn a_reload_applies_the_settings_also_to_cached_answers() {
+    let mut cluster = Cluster::new();
+    let file = cluster.path("dns.hcl");
+    let set_ttl = |seconds: u32| {
+        let text = format!(r#"dns_config {{ service_ttl {{ "*" = "{seconds}s" }} }}"#);
+        std::fs::write(&file, text).expect("written");
+    };
+    set_ttl(5);
+    let a = &mut cluster["A"];
+    a.start(&[
+        "-server",
+        "-bootstrap",
+        &format!("-config-file={}", file.display()),
+    ]);
+    a.wait_for_leader();
+    let node = json!({"Node": "n1", "Address": "10.0.0.1", "Service": {"Service": "web"}});
+    a.put("/v1/catalog/register", &node.to_string());
+    let ttl = || resolve(a, "web.service.consul.", RecordType::A).answers[0].ttl;
+    assert_eq!([ttl(), ttl()], [5, 5]);
+    set_ttl(30);
+    a.cli(&["reload"]).success();
+    assert_eq!(ttl(), 30);
+}

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use agent_types::live_keys::is_live;
+use agent_types::live_keys::is_live_in_this_release;
 
 use super::{ALSO_ENABLED, Effect, KEYS};
 
@@ -53,7 +53,7 @@ pub(crate) fn page() -> String {
 
 fn describe(key: &str, effect: Effect) -> String {
     match effect {
-        Effect::Used if is_live(key) => "used, reloadable".to_owned(),
+        Effect::Used if is_live_in_this_release(key) => "used, reloadable".to_owned(),
         Effect::Used => "used".to_owned(),
         Effect::Renamed(new) => {
             let also = ALSO_ENABLED.iter().find(|(old, _)| *old == key);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::config::keys::{self as table, Effect};
-use agent_types::live_keys::{LIVE_KEYS, is_live};
+use agent_types::live_keys::{LIVE_KEYS, is_live_in_this_release};
 
 /// The expected treatment of a key.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -518,7 +518,7 @@ fn a_reload_applies_every_live_key_as_a_whole() {
 fn a_reload_applies_no_other_key_as_a_whole() {
     fn has_live(path: &str, value: &Value) -> bool {
         let below = |(key, value): (&String, &Value)| has_live(&format!("{path}.{key}"), value);
-        is_live(path)
+        is_live_in_this_release(path)
             || value
                 .as_object()
                 .is_some_and(|block| block.iter().any(below))
