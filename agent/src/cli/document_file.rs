@@ -21,7 +21,10 @@ impl DocumentFile {
             path => path.to_owned(),
         };
         match document::parse(&text) {
-            Ok(root) => Ok(Self { name, root }),
+            Ok(mut root) => {
+                document::remove_repetitions(&mut root);
+                Ok(Self { name, root })
+            }
             Err(error) => {
                 let at = error.at.map_or_else(String::new, |at| format!(":{at}"));
                 let text = format!("{failed}: {name}{at}: {error}");

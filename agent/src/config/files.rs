@@ -149,6 +149,7 @@ pub(super) fn parse(
         Format::Hcl => document::parse(&file.text),
     }
     .map_err(error)?;
+    document::remove_repetitions(&mut root);
     let mut found = keys::apply(&mut root).map_err(error)?;
     let audit = super::audit::extract(&mut root, &file.name, &mut found);
     let config_entries = entries::extract(&mut root).map_err(error)?;

@@ -647,6 +647,14 @@ proptest! {
 }
 
 #[test]
+fn a_key_may_be_set_twice_to_one_value() {
+    let once =
+        "data_dir = \"/d\"\nlog_level = \"warn\"\nacl_token = \"a\"\nrecursors = [\"127.0.0.9\"]\n";
+    let config = |text: &str| load_text("a.hcl", text).expect("valid").config;
+    assert_eq!(config(&once.repeat(2)), config(once));
+}
+
+#[test]
 fn all_unknown_keys_of_a_file_are_named() {
     let error = load_text(
         "a.hcl",

@@ -6,10 +6,51 @@ mod json;
 mod locate;
 mod tree;
 
+use std::collections::HashMap;
+
 pub use hcl::parse;
 pub use json::parse as parse_json;
 pub use locate::normalize_key;
 pub use tree::{Entry, Node, Position, TreeError, Value};
+
+/// Removes the entries that set a key again to the value that it has, as generated files do. Repeated blocks stay: they
+/// form a list.
+pub fn remove_repetitions(node: &mut Node) {
+    match &mut node.value {
+        Value::List(nodes) => nodes.iter_mut().for_each(remove_repetitions),
+        Value::Object(entries) => {
+            let mut firsts = HashMap::new();
+            let mut kept: Vec<Entry> = Vec::with_capacity(entries.len());
+            for mut entry in std::mem::take(entries) {
+                remove_repetitions(&mut entry.node);
+                let first = *firsts.entry(entry.key.clone()).or_insert(kept.len());
+                if !kept
+                    .get(first)
+                    .is_some_and(|first| is_same_value(&first.node, &entry.node))
+                {
+                    kept.push(entry);
+                }
+            }
+            *entries = kept;
+        }
+        _ => {}
+    }
+}
+
+/// Whether two nodes have equal values without blocks.
+fn is_same_value(one: &Node, other: &Node) -> bool {
+    match (&one.value, &other.value) {
+        (Value::Object(_), _) => false,
+        (Value::List(ones), Value::List(others)) => {
+            ones.len() == others.len()
+                && ones
+                    .iter()
+                    .zip(others)
+                    .all(|(one, other)| is_same_value(one, other))
+        }
+        (one, other) => one == other,
+    }
+}
 
 /// Converts a tree to JSON. Repeated blocks become a list.
 pub fn to_json(node: Node) -> serde_json::Value {
@@ -40,6 +81,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_a_repeated_value_is_removed() {
+        let text = "a = 1\nb = [\"x\"]\na = 1\nb = [\"x\"]\nc = 1\nc = 2\nd { e = true e = true }\nd { e = true }";
+        let mut root = parse(text).unwrap();
+        remove_repetitions(&mut root);
+        let wanted = json!({"a": 1, "b": ["x"], "c": [1, 2], "d": [{"e": true}, {"e": true}]});
+        assert_eq!(to_json(root), wanted);
+    }
 
     #[test]
     fn both_languages_are_read_and_repeated_blocks_are_lists() {
