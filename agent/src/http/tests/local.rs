@@ -312,3 +312,17 @@ async fn a_sidecar_is_registered_shown_and_removed_with_its_service() {
     bench.get("/v1/agent/services").await.is(200, "{}");
     bench.get("/v1/agent/checks").await.is(200, "{}");
 }
+
+#[tokio::test]
+async fn a_gateway_has_a_proxy() {
+    let bench = TestServer::new();
+    for (kind, has_proxy) in [("mesh-gateway", true), ("api-gateway", true), ("", false)] {
+        let body = json!({"Kind": kind, "Name": "s", "Port": 8443}).to_string();
+        bench
+            .put("/v1/agent/service/register", body)
+            .await
+            .is(200, "");
+        let shown = bench.get("/v1/agent/service/s").await.json();
+        assert_eq!(shown["Proxy"].is_object(), has_proxy, "{shown}");
+    }
+}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::http::Settings;
 use crate::http::views::CheckView;
@@ -46,6 +46,12 @@ impl<'a> AgentService<'a> {
         let mesh = row.mesh.as_deref();
         // Kept as text that was made from JSON.
         let given = |text: &str| serde_json::from_str(text).ok();
+        // `consul connect envoy` needs it of a gateway, too.
+        let of_gateway = || {
+            row.kind
+                .ends_with("-gateway")
+                .then(|| json!({"MeshGateway": {}, "Expose": {}}))
+        };
         Self {
             kind: &row.kind,
             id: &row.id,
@@ -60,7 +66,7 @@ impl<'a> AgentService<'a> {
             weights: row.weights,
             enable_tag_override: row.enable_tag_override,
             content_hash: String::new(),
-            proxy: mesh.and_then(|mesh| given(&mesh.proxy)),
+            proxy: mesh.and_then(|mesh| given(&mesh.proxy)).or_else(of_gateway),
             connect: row.connect(),
             locality: row.locality(),
             datacenter: &settings.datacenter,
