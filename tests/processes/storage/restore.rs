@@ -84,6 +84,12 @@ fn a_restarted_survivor_saves_its_state_and_a_server_without_data_does_not() {
         cluster["A"].put(&format!("/v1/kv/{key}"), "saved");
         cluster.wait_until_equal(&SERVERS);
     }
+    let peers = cluster[survivor].json("/v1/operator/raft/configuration?stale");
+    let peers = peers["Servers"].as_array().expect("a list");
+    let longest = peers.iter().map(|peer| peer["LastIndex"].as_u64()).max();
+    for peer in peers.iter().filter(|peer| peer["Leader"] == true) {
+        assert_eq!(Some(peer["LastIndex"].as_u64()), longest, "{peers:?}");
+    }
     for name in SERVERS {
         cluster[name].kill();
     }

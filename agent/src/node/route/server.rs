@@ -57,7 +57,8 @@ impl Server {
             address: peer.addr,
             leader: leader == Some(*id),
             voter: status.steady_voters.contains(id),
-            last_index: if *id == status.id {
+            // A follower knows only its own log. The leader's is no shorter, and Consul's command line subtracts from it.
+            last_index: if *id == status.id || leader == Some(*id) {
                 status.last_index
             } else {
                 status.matched.get(id).copied().unwrap_or(0)
