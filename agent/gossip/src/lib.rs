@@ -582,7 +582,8 @@ impl Gossip {
         member: &Member,
         op: &KeyringOp,
     ) -> Result<Vec<String>, KeyringError> {
-        if member.id == self.settings.id {
+        // Without encryption no member would accept the request, and it would carry the key in plain text.
+        if member.id == self.settings.id || !self.is_encrypted() {
             return self.change_keys(op).await;
         }
         let result = sync::change_keys(&self.env, &self.shared, member.addr, op).await;

@@ -164,6 +164,10 @@ fn agents_with_another_key_or_none_cannot_join_and_both_sides_log_why() {
 fn a_running_cluster_is_encrypted_one_agent_at_a_time() {
     let mut cluster = start_cluster("");
     let refused = cluster["A"].cli(&["keyring", "-list"]).failure();
+    assert!(
+        refused.contains("B: Keyring is empty") && !refused.contains("protocol"),
+        "{refused}"
+    );
     assert!(refused.contains("encryption not enabled"), "{refused}");
     let key = key();
     for (incoming, outgoing) in [(false, false), (false, true), (true, true)] {
