@@ -125,11 +125,11 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
     })
 }
 
-/// The path for the agent's log: as it was sent, unless it has the arguments of a cloud provider.
+/// The path for the agent's log: as it was sent, but without tokens and the arguments of a cloud provider.
 pub(in crate::http::server) fn path_for_log(raw_path: &str) -> String {
     match endpoint(raw_path, "") {
         Some(Endpoint { safe, .. }) if safe.strip_prefix(JOIN) == Some(HIDDEN) => safe,
-        _ => raw_path.to_owned(),
+        _ => without_misplaced_tokens(raw_path),
     }
 }
 
@@ -164,10 +164,23 @@ pub(super) fn text(text: &str, token: &str) -> String {
 }
 
 fn without(text: &str, token: &str) -> String {
+    let text = without_misplaced_tokens(text);
     match token.len() >= TOKEN_BYTES_MIN {
         true => text.replace(token, HIDDEN),
-        false => text.to_owned(),
+        false => text,
     }
+}
+
+/// Hides the value of a `token=` that a mistyped URL has made part of something else: `/key&token=`, `?dc=a?token=`.
+fn without_misplaced_tokens(text: &str) -> String {
+    const NAME: &str = "token=";
+    let parts = text
+        .split('&')
+        .map(|part| match part.to_ascii_lowercase().find(NAME) {
+            Some(at) => format!("{}{HIDDEN}", &part[..at + NAME.len()]),
+            None => part.to_owned(),
+        });
+    parts.collect::<Vec<_>>().join("&")
 }
 
 fn shorten(mut text: String, chars_max: usize) -> String {
@@ -228,6 +241,19 @@ mod tests {
         assert_eq!(
             Value::from(params(&Params::parse(query), "own-secret")),
             wanted
+        );
+    }
+
+    #[test]
+    fn token_in_a_mistyped_url_is_hidden() {
+        let (path, wanted) = ("/v1/kv/a&Token=S&raw", "/v1/kv/a&Token=<hidden>&raw");
+        assert_eq!(endpoint(path, "").unwrap().safe, wanted);
+        assert_eq!(path_for_log(path), wanted);
+        let encoded = endpoint("/v1/kv/a%3Ftoken%3DS", "").unwrap();
+        assert_eq!(encoded.safe, "/v1/kv/a?token=<hidden>");
+        assert_eq!(
+            params(&Params::parse("dc=a?token=S"), "")["dc"],
+            "a?token=<hidden>"
         );
     }
 
