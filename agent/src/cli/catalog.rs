@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::{Parser, ValueEnum};
+use hyper::HeaderMap;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::api::{ApiFlags, ServerFlags};
 use super::{CommandResult, Failure, Io, command, escape, flags, table};
-use agent_client::{Client, escape_path, query};
+use agent_client::{Client, Response, escape_path, query};
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Command {
@@ -98,9 +100,15 @@ struct Node {
 async fn nodes(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let flags: NodesFlags = flags::parse("catalog nodes", args)?;
     let client = flags.api.client(io)?;
-    let nodes = find_nodes(&flags, &client).await?;
+    let (nodes, may_be_filtered) = find_nodes(&flags, &client).await?;
     if nodes.is_empty() {
         io.warn(NO_NODES);
+        if may_be_filtered {
+            io.warn(acl_hint(match flags.service {
+                Some(_) => "node:read and service:read",
+                None => "node:read",
+            }));
+        }
         return Ok(0);
     }
     let detailed = flags.detailed == Some(true);
@@ -128,7 +136,7 @@ async fn nodes(args: &[String], io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-async fn find_nodes(flags: &NodesFlags, client: &Client) -> Result<Vec<Node>, Failure> {
+async fn find_nodes(flags: &NodesFlags, client: &Client) -> Result<(Vec<Node>, bool), Failure> {
     let metas: Vec<String> = flags
         .node_meta
         .iter()
@@ -145,11 +153,37 @@ async fn find_nodes(flags: &NodesFlags, client: &Client) -> Result<Vec<Node>, Fa
         Some(service) => format!("/v1/catalog/service/{}", escape_path(service)),
         None => "/v1/catalog/nodes".to_owned(),
     };
-    let nodes = client.get_json(&format!("{path}{}", query(params))).await;
-    let mut nodes: Vec<Node> = nodes.map_err(Failure::because("Error listing nodes"))?;
+    let path = format!("{path}{}", query(params));
+    let (mut nodes, may_be_filtered) =
+        list::<Vec<Node>>(client, &path, "Error listing nodes").await?;
     // A node with several instances of the service is listed once.
     nodes.dedup_by(|a, b| a.node == b.node);
-    Ok(nodes)
+    Ok((nodes, may_be_filtered))
+}
+
+/// Reads a list, and whether ACLs may have removed something from it.
+async fn list<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    failed: &str,
+) -> Result<(T, bool), Failure> {
+    let response = client.get(path).await.and_then(Response::success);
+    let response = response.map_err(Failure::because(failed))?;
+    let list = serde_json::from_slice(&response.body).map_err(Failure::because(failed))?;
+    Ok((list, may_be_filtered(&response.headers)))
+}
+
+/// Agents do not tell a request without a token that they have filtered its result, so the default policy counts, too.
+fn may_be_filtered(headers: &HeaderMap) -> bool {
+    let policy = headers.get("X-Consul-Default-Acl-Policy");
+    headers.contains_key("X-Consul-Results-Filtered-By-Acls")
+        || policy.is_some_and(|policy| policy == "deny")
+}
+
+fn acl_hint(permissions: &str) -> String {
+    format!(
+        "ACLs hide results from a token without {permissions}. Give a token with -token-file or CONSUL_HTTP_TOKEN."
+    )
 }
 
 fn pairs(map: Option<BTreeMap<String, String>>) -> String {
@@ -179,9 +213,15 @@ struct ServicesFlags {
 async fn services(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let flags: ServicesFlags = flags::parse("catalog services", args)?;
     let client = flags.api.client(io)?;
-    let services = find_services(&flags, &client).await?;
+    let (services, may_be_filtered) = find_services(&flags, &client).await?;
     if services.is_empty() {
         io.warn(NO_SERVICES);
+        if may_be_filtered {
+            io.warn(acl_hint(match flags.node {
+                Some(_) => "node:read and service:read",
+                None => "service:read",
+            }));
+        }
         return Ok(0);
     }
     if flags.tags != Some(true) {
@@ -204,7 +244,7 @@ async fn services(args: &[String], io: &mut Io<'_>) -> CommandResult {
 async fn find_services(
     flags: &ServicesFlags,
     client: &Client,
-) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+) -> Result<(BTreeMap<String, Vec<String>>, bool), Failure> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct OnNode {
@@ -221,10 +261,7 @@ async fn find_services(
     if let Some(node) = &flags.node {
         let params = query(flags.server.params());
         let path = format!("/v1/catalog/node/{}{params}", escape_path(node));
-        let found: Option<OnNode> = client
-            .get_json(&path)
-            .await
-            .map_err(Failure::because(failed))?;
+        let (found, may_be_filtered) = list::<Option<OnNode>>(client, &path, failed).await?;
         let mut services: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for service in found.into_iter().flat_map(|on| on.services.into_values()) {
             let tags = services.entry(service.service).or_default();
@@ -232,7 +269,7 @@ async fn find_services(
             tags.sort();
             tags.dedup();
         }
-        return Ok(services);
+        return Ok((services, may_be_filtered));
     }
     let metas: Vec<String> = flags
         .node_meta
@@ -242,8 +279,5 @@ async fn find_services(
     let mut params = flags.server.params();
     params.extend(metas.iter().map(|meta| ("node-meta", Some(meta.as_str()))));
     let path = format!("/v1/catalog/services{}", query(params));
-    client
-        .get_json(&path)
-        .await
-        .map_err(Failure::because(failed))
+    list(client, &path, failed).await
 }
