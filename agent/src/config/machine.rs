@@ -1,7 +1,7 @@
 //! Detects the host name and addresses, on which defaults depend.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::sockaddr::Network;
 use agent_env::{OsRandom, Random as _};
@@ -77,7 +77,17 @@ impl Machine {
 /// A new name each time: a killed process leaves its folder behind, and its id is used again, in containers very soon.
 fn temporary_dir() -> PathBuf {
     let name = format!("agent-dev-{}", OsRandom.uuid().simple());
-    std::env::temp_dir().join(name)
+    let preferred = std::env::temp_dir();
+    // An image may have no /tmp, or a read-only one. Every container has /dev/shm.
+    let candidates = [&*preferred, Path::new("/var/tmp"), Path::new("/dev/shm")];
+    first_writable(&candidates).unwrap_or(&preferred).join(name)
+}
+
+fn first_writable<'a>(directories: &[&'a Path]) -> Option<&'a Path> {
+    let is_writable = |path: &&Path| {
+        path.is_dir() && rustix::fs::access(*path, rustix::fs::Access::WRITE_OK).is_ok()
+    };
+    directories.iter().copied().find(is_writable)
 }
 
 /// Parses the addresses that Linux lists as local: each is followed by a host route in the table.
@@ -150,6 +160,17 @@ mod tests {
     #[test]
     fn temporary_folder_of_an_earlier_process_is_not_in_the_way() {
         assert_ne!(temporary_dir(), temporary_dir());
+    }
+
+    #[test]
+    fn temporary_data_goes_to_a_directory_that_exists() {
+        let folder = tempfile::tempdir().unwrap();
+        let missing = folder.path().join("tmp");
+        assert_eq!(
+            first_writable(&[&missing, folder.path()]),
+            Some(folder.path())
+        );
+        assert_eq!(first_writable(&[&missing]), None);
     }
 
     #[test]
