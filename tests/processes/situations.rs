@@ -76,6 +76,40 @@ fn checks_use_the_ca_and_certificate_of_the_agent() {
 }
 
 #[test]
+fn checks_with_the_tls_of_the_agent_also_trust_the_cas_of_the_system() {
+    let mut cluster = Cluster::new();
+    let address = cluster.address("A");
+    tls(&cluster, "ca create -domain=public");
+    tls(
+        &cluster,
+        &format!("cert create -server -domain=public -additional-ipaddress={address}"),
+    );
+    tls(&cluster, "ca create");
+    let folder = cluster.folder().display();
+    let system = format!("SSL_CERT_FILE={folder}/public-agent-ca.pem");
+    let settings = format!(
+        r#"enable_agent_tls_for_checks = true
+        ports {{ https = 8501 }}
+        tls {{
+          internal_rpc {{ ca_file = "{folder}/consul-agent-ca.pem" }}
+          https {{ cert_file = "{folder}/dc1-server-public-0.pem" key_file = "{folder}/dc1-server-public-0-key.pem" }}
+        }}"#
+    );
+    let a = &mut cluster["A"];
+    a.start_through(&["env", &system]);
+    a.start(&["-hcl", &settings]);
+    a.wait_until_up();
+    let url = format!("https://{address}:8501/v1/agent/services");
+    register_check(a, &json!({"Name": "http", "HTTP": url, "Interval": "1s"}));
+    register_check(
+        a,
+        &json!({"Name": "tcp", "TCP": format!("{address}:8501"), "TCPUseTLS": true, "Interval": "1s"}),
+    );
+    wait_for_check(a, "http", "passing", "200 OK");
+    wait_for_check(a, "tcp", "passing", "Success");
+}
+
+#[test]
 fn changed_files_are_reloaded_without_a_signal() {
     let mut cluster = Cluster::new();
     start_with_tls(&mut cluster, "auto_reload_config = true");

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::{self, ClientConfig};
 
 use super::{Outcome, critical, other, passing};
 use crate::service_definition::Tls;
@@ -42,6 +42,28 @@ impl<'a> TlsSettings<'a> {
             "" => self.agent.map(|agent| agent.server_name.as_str()),
             name => Some(name),
         }
+    }
+}
+
+/// Makes an attempt with a check's settings. If those of the agent refuse the service's certificate, it may be a public
+/// one: then a second attempt is made without them.
+pub(super) async fn with_either_trust<'a, T, F>(
+    tls: TlsSettings<'a>,
+    attempt: impl Fn(TlsSettings<'a>) -> F,
+) -> io::Result<T>
+where
+    F: Future<Output = io::Result<T>>,
+{
+    let is_untrusted = |error: &io::Error| {
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+        matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
+    };
+    match attempt(tls).await {
+        Err(first) if tls.agent.is_some() && is_untrusted(&first) => {
+            let second = attempt(TlsSettings { agent: None, ..tls }).await;
+            second.map_err(|_| first)
+        }
+        result => result,
     }
 }
 
@@ -89,15 +111,23 @@ pub(super) async fn open(
     protocols: &[&[u8]],
 ) -> io::Result<BoxStream> {
     let (host, port) = split(address)?;
-    let tls = tls.map(|tls| Ok((tls.load(protocols)?, tls.server_name().unwrap_or(host))));
-    let tls = tls.transpose().map_err(io::Error::other::<tls::Error>)?;
-    let target = Target {
-        host,
-        port,
-        tls,
-        proxy: None,
+    let connect = |tls| {
+        let target = Target {
+            host,
+            port,
+            tls,
+            proxy: None,
+        };
+        target.connect(&*env.net)
     };
-    target.connect(&*env.net).await
+    let Some(tls) = tls else {
+        return connect(None).await;
+    };
+    with_either_trust(tls, |tls| async move {
+        let config = tls.load(protocols).map_err(io::Error::other)?;
+        connect(Some((config, tls.server_name().unwrap_or(host)))).await
+    })
+    .await
 }
 
 /// Splits `HOST:PORT`; an IPv6 address is in brackets. As in Go, an empty host is this machine.

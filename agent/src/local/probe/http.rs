@@ -7,6 +7,7 @@ use http_body_util::BodyExt as _;
 use hyper::header::{ACCEPT, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 
+use super::connect::with_either_trust;
 use super::{Outcome, Output, TlsSettings, critical};
 use crate::local::output::truncate;
 use crate::service_definition::Http;
@@ -40,7 +41,8 @@ pub(super) async fn run(
         None => check.url.clone(),
     };
     let url = truncate(&url, output_max);
-    let (status, body) = match get(env, check, tls, uri, output_max).await {
+    let attempt = |tls| get(env, check, tls, uri.clone(), output_max);
+    let (status, body) = match with_either_trust(tls, attempt).await {
         Ok(answer) => answer,
         Err(error) => return critical(format!("{} {url:?}: {error}", check.method)),
     };
