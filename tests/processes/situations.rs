@@ -132,6 +132,38 @@ fn changed_files_are_reloaded_without_a_signal() {
     });
 }
 
+/// The procedure of `docs/operate/maintenance.md`.
+#[test]
+#[ignore = "make test-all"]
+fn a_client_that_restarts_without_a_leave_keeps_its_services_in_the_catalog() {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    let (server, file) = (cluster.address("A"), cluster.path("restart.hcl"));
+    fs::write(&file, "").expect("written");
+    let flags = [
+        "-retry-join",
+        &server,
+        &format!("-config-file={}", file.display()),
+    ];
+    cluster["B"].start(&flags);
+    cluster["B"].wait_for_leader();
+    cluster["B"]
+        .cli(&["services", "register", "-name=web"])
+        .success();
+    let created =
+        |cluster: &Cluster| cluster["A"].json("/v1/catalog/service/web")[0]["CreateIndex"].as_u64();
+    let before = eventually("web is in the catalog", || {
+        created(&cluster).ok_or("not yet")
+    });
+    fs::write(&file, "leave_on_terminate = false").expect("written");
+    cluster["B"].cli(&["reload"]).success();
+    cluster["B"].signal(Signal::TERM);
+    cluster["B"].wait_for_exit();
+    cluster["B"].start(&flags);
+    cluster["B"].wait_for_leader();
+    assert_eq!(created(&cluster), Some(before));
+}
+
 #[test]
 fn process_1_reaps_orphans_and_follows_signals() {
     let mut cluster = Cluster::new();
