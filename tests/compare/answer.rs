@@ -73,9 +73,9 @@ pub(crate) struct Identity {
 /// An answer without what differs between any two agents: addresses, versions, ids, times and indexes have the same text in
 /// both.
 pub(crate) struct Answer {
-    status: u16,
-    headers: Map<String, Value>,
-    body: Value,
+    pub(crate) status: u16,
+    pub(crate) headers: Map<String, Value>,
+    pub(crate) body: Value,
 }
 
 impl Answer {

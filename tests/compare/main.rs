@@ -6,6 +6,8 @@
 mod answer;
 #[cfg(test)]
 mod coverage;
+#[cfg(test)]
+mod last_release;
 mod output;
 mod peer;
 mod random;
