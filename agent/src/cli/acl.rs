@@ -5,7 +5,7 @@ use clap::{Args, Parser, ValueEnum};
 use hyper::Method;
 use serde_json::{Map, Value, json};
 
-use super::api::{ApiFlags, ServerFlags};
+use super::api::{ApiFlags, IgnoredServerFlags, ServerFlags};
 use super::{CommandResult, Failure, Io, command, escape, flags};
 use agent_client::{Client, Response, escape_path, query};
 
@@ -434,6 +434,8 @@ impl<'a> Call<'a> {
 struct SetAgentTokenFlags {
     #[command(flatten)]
     api: ApiFlags,
+    #[command(flatten)]
+    _server: IgnoredServerFlags,
     /// Type and secret ID of the token
     #[arg(value_name = "TYPE_AND_SECRET")]
     words: Vec<String>,

@@ -57,6 +57,22 @@ pub(crate) struct ServerFlags {
     stale: Option<bool>,
 }
 
+/// `-stale` where Consul's command has it without any effect.
+#[derive(Debug, Default, Args)]
+pub(crate) struct IgnoredStale {
+    #[arg(long = "stale", hide = true)]
+    _stale: Option<bool>,
+}
+
+/// The flags of [`ServerFlags`] for commands about the agent itself. Consul's have them without any effect.
+#[derive(Debug, Default, Args)]
+pub(crate) struct IgnoredServerFlags {
+    #[arg(long = "datacenter", hide = true)]
+    _datacenter: Option<String>,
+    #[command(flatten)]
+    _stale: IgnoredStale,
+}
+
 impl ServerFlags {
     /// Whether any server may answer, not only the leader.
     pub(crate) fn stale(&self) -> bool {

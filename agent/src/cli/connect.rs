@@ -3,7 +3,7 @@
 mod ca;
 mod envoy;
 mod expose;
-mod host_port;
+pub(super) mod host_port;
 mod proxy_config;
 mod redirect_traffic;
 mod registration;

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::api::ApiFlags;
+use super::api::{ApiFlags, IgnoredStale};
 use super::child_process::StopSignals;
 use super::{CommandResult, Failure, Io, escape, flags};
 use crate::node::events::remote_exec::{ACK, EVENT, EXIT, JOB, OUTPUT, Spec};
@@ -34,6 +34,8 @@ struct Flags {
     /// Datacenter in which to run the command [default: the agent's]
     #[arg(long)]
     datacenter: Option<String>,
+    #[command(flatten)]
+    _stale: IgnoredStale,
     /// Regular expression for the names of nodes
     #[arg(long, default_value = "")]
     node: String,

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::api::ApiFlags;
+use super::api::{ApiFlags, IgnoredStale};
 use super::child_process::{self, RunningCommand, StopSignals};
 use super::{CommandResult, Failure, Io, flags};
 use agent_client::{Client, Error, KvPair, KvPut, Response, escape_path};
@@ -51,6 +51,8 @@ struct Flags {
     /// Datacenter to query [default: the agent's]
     #[arg(long)]
     datacenter: Option<String>,
+    #[command(flatten)]
+    _stale: IgnoredStale,
     /// Exit with code 2 if the command fails, not with 0
     #[arg(long)]
     child_exit_code: Option<bool>,

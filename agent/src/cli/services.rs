@@ -4,7 +4,8 @@ use bytes::Bytes;
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
-use super::api::ApiFlags;
+use super::api::{ApiFlags, IgnoredServerFlags};
+use super::connect::host_port;
 use super::{CommandResult, Failure, Io, command, flags};
 use agent_client::{Response, escape_path};
 
@@ -39,6 +40,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
 struct RegisterFlags {
     #[command(flatten)]
     api: ApiFlags,
+    #[command(flatten)]
+    _server: IgnoredServerFlags,
     /// Address of the service [default: the node's address]
     #[arg(long, default_value = "")]
     address: String,
@@ -63,6 +66,9 @@ struct RegisterFlags {
     /// Tag; may be repeated
     #[arg(long)]
     tag: Vec<String>,
+    /// Tagged address: NAME=HOST:PORT; may be repeated
+    #[arg(long)]
+    tagged_address: Vec<String>,
     /// Files with service definitions, in JSON or HCL
     file: Vec<String>,
 }
@@ -74,7 +80,7 @@ async fn register(args: &[String], io: &mut Io<'_>) -> CommandResult {
             let text = "Service registration requires at least one argument or flags.";
             return Err(Failure::Usage(text.into()));
         }
-        (_, true) => vec![from_flags(&flags)],
+        (_, true) => vec![from_flags(&flags)?],
         ("", false) => files::read(&flags.file)?,
         (_, false) => {
             let text = "-name cannot be combined with files";
@@ -95,12 +101,12 @@ async fn register(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// The service that the flags describe, in the API's JSON.
-fn from_flags(flags: &RegisterFlags) -> Value {
+fn from_flags(flags: &RegisterFlags) -> Result<Value, Failure> {
     let meta = flags.meta.iter().map(|pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         (key.to_owned(), Value::from(value))
     });
-    json!({
+    let mut service = json!({
         "id": flags.id,
         "name": flags.name,
         "kind": flags.kind,
@@ -109,7 +115,16 @@ fn from_flags(flags: &RegisterFlags) -> Value {
         "socketpath": flags.socket,
         "tags": flags.tag,
         "meta": meta.collect::<Map<_, _>>(),
-    })
+    });
+    for text in &flags.tagged_address {
+        let (name, address) = text.split_once('=').unwrap_or((text, ""));
+        let Some((host, port)) = host_port::split(address) else {
+            let text = format!("Invalid Tagged Address: {text:?} must be NAME=HOST:PORT");
+            return Err(Failure::Usage(text));
+        };
+        service["taggedaddresses"][name] = json!({"address": host, "port": port});
+    }
+    Ok(service)
 }
 
 /// Deregisters services from an agent: the one with -id, or all services in files.
@@ -117,6 +132,8 @@ fn from_flags(flags: &RegisterFlags) -> Value {
 struct DeregisterFlags {
     #[command(flatten)]
     api: ApiFlags,
+    #[command(flatten)]
+    _server: IgnoredServerFlags,
     /// ID of the service
     #[arg(long, default_value = "")]
     id: String,

@@ -26,6 +26,9 @@ struct Flags {
     /// agent_service
     #[arg(long = "type", default_value = "")]
     kind: String,
+    /// Types services, nodes, service and checks: filter expression, such as 'Service.Port == 80'
+    #[arg(long, default_value = "")]
+    filter: String,
     /// Type key: key to watch
     #[arg(long, default_value = "")]
     key: String,
@@ -130,7 +133,16 @@ fn watched(flags: &Flags) -> Result<Watched, Failure> {
         state: &flags.state,
         tags: &flags.tag,
     };
-    target.query().map_err(Failure::Message)
+    let watched = target.query().map_err(Failure::Message)?;
+    match (flags.filter.as_str(), flags.kind.as_str()) {
+        ("", _) => Ok(watched),
+        (filter, "services" | "nodes" | "service" | "checks") => {
+            Ok(watched.with("filter", Some(filter.to_owned())))
+        }
+        (_, kind) => Err(Failure::Message(format!(
+            "A watch of the type {kind} has no -filter"
+        ))),
+    }
 }
 
 fn pretty(value: &Value) -> Result<String, Failure> {
@@ -172,6 +184,10 @@ mod tests {
             (&["-type=key", "-key=a/b"][..], "/v1/kv/a/b"),
             (&["-type", "keyprefix", "-prefix=a/"], "/v1/kv/a/?recurse"),
             (&["-type=services"], "/v1/catalog/services"),
+            (
+                &["-type=nodes", "-filter=Node==a"],
+                "/v1/catalog/nodes?filter=Node%3D%3Da",
+            ),
             (
                 &[
                     "-type=service",

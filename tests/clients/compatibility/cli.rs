@@ -73,7 +73,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "snapshot",
         Differs,
-        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; no `decode`; no `agent`, which is an Enterprise feature",
+        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; Consul's binary saves and restores ours, and cannot inspect them; no `decode`; no `agent`, which is an Enterprise feature",
     ),
     (
         "status",
@@ -91,13 +91,21 @@ const ROWS: &[(&str, Status, &str)] = &[
         "the second line, and `Release` in JSON, have the consulcluster version",
     ),
     ("watch", Differs, "prints the JSON of the API as it is"),
-    ("acl", Same, ""),
+    (
+        "acl",
+        Differs,
+        "text has another layout of lists, times and `-expanded`: scripts use `-format=json`; `token update` keeps the identities that it is not given",
+    ),
     (
         "connect",
         Differs,
         "no built-in `proxy`; `ca rotate` is ours; `envoy` and `redirect-traffic` have [small differences](../mesh/envoy.md#differences-from-consul)",
     ),
-    ("debug", Differs, "no profiles of the Go runtime"),
+    (
+        "debug",
+        Differs,
+        "no profiles of the Go runtime; no `-since`, which runs hcdiag",
+    ),
     (
         "keyring",
         Differs,

@@ -87,6 +87,12 @@ struct Flags {
     /// update: name of a role to add; may be repeated
     #[arg(long)]
     append_role_name: Vec<String>,
+    /// update: service identity to add: SERVICE or SERVICE:DC1,DC2; may be repeated
+    #[arg(long)]
+    append_service_identity: Vec<String>,
+    /// update: node identity to add: NODE:DATACENTER; may be repeated
+    #[arg(long)]
+    append_node_identity: Vec<String>,
     /// read: print the token of this request
     #[arg(long = "self")]
     own: Option<bool>,
@@ -125,6 +131,12 @@ impl Flags {
         io: &mut Io<'_>,
     ) -> Result<(), Failure> {
         self.grants.add_to(row, call, io).await?;
+        let identities = GrantFlags {
+            service_identity: self.append_service_identity.clone(),
+            node_identity: self.append_node_identity.clone(),
+            ..GrantFlags::default()
+        };
+        identities.add_to(row, call, io).await?;
         for (key, kind, ids, names) in [
             ("Roles", Kind::Role, &self.role_id, &self.role_name),
             (

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 /// Splits `HOST:PORT`. An IPv6 address is in brackets, and the host may be empty.
-pub(super) fn split(text: &str) -> Option<(&str, u16)> {
+pub(in crate::cli) fn split(text: &str) -> Option<(&str, u16)> {
     let (host, port) = text.rsplit_once(':')?;
     let host = match host.strip_prefix('[') {
         Some(rest) => rest.strip_suffix(']')?,

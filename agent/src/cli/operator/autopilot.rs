@@ -7,7 +7,7 @@ use clap::Parser;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::cli::api::{ApiFlags, ServerFlags};
+use crate::cli::api::{ApiFlags, IgnoredStale, ServerFlags};
 use crate::cli::{CommandResult, Failure, Io, escape, flags};
 use agent_client::query;
 use agent_types::duration;
@@ -78,6 +78,8 @@ struct SetFlags {
     /// Datacenter to query [default: the agent's]
     #[arg(long)]
     datacenter: Option<String>,
+    #[command(flatten)]
+    _stale: IgnoredStale,
     /// Remove failed servers automatically; =false disables it
     #[arg(long)]
     cleanup_dead_servers: Option<bool>,

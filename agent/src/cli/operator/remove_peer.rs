@@ -2,7 +2,7 @@
 
 use clap::Parser;
 
-use crate::cli::api::ApiFlags;
+use crate::cli::api::{ApiFlags, IgnoredStale};
 use crate::cli::{CommandResult, Failure, Io, flags};
 
 /// Removes a Raft peer that failed permanently and was not removed by autopilot.
@@ -13,6 +13,8 @@ struct Flags {
     /// Datacenter to query [default: the agent's]
     #[arg(long)]
     datacenter: Option<String>,
+    #[command(flatten)]
+    _stale: IgnoredStale,
     /// RPC address of the peer: IP:PORT
     #[arg(long, default_value = "")]
     address: String,
@@ -26,6 +28,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let Flags {
         api,
         datacenter,
+        _stale,
         address,
         id,
     } = flags::parse("operator raft remove-peer", args)?;

@@ -2,7 +2,7 @@
 
 use clap::Parser;
 
-use crate::cli::api::ApiFlags;
+use crate::cli::api::{ApiFlags, IgnoredStale};
 use crate::cli::{CommandResult, Failure, Io, escape, flags};
 use agent_client::RaftConfiguration;
 
@@ -14,6 +14,8 @@ struct Flags {
     /// Datacenter to query [default: the agent's]
     #[arg(long)]
     datacenter: Option<String>,
+    #[command(flatten)]
+    _stale: IgnoredStale,
     /// Node ID of the new leader
     #[arg(long)]
     id: Option<String>,

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 
 use super::location::Location;
 use super::report::{self, Report};
@@ -27,6 +27,9 @@ struct Flags {
     server: ServerFlags,
     #[command(flatten)]
     s3: S3Flags,
+    /// Append these to the name of FILE, before its extension: version (of Consul's API), dc; separated by commas
+    #[arg(long, value_delimiter = ',')]
+    append_filename: Vec<NamePart>,
     /// Create the parent directories of FILE
     #[arg(long)]
     make_folders: Option<bool>,
@@ -41,6 +44,12 @@ struct Flags {
     file: Vec<String>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum NamePart {
+    Version,
+    Dc,
+}
+
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let flags: Flags = flags::parse("snapshot save", args)?;
@@ -50,12 +59,12 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
-    let file = one_file(&flags.file)?;
+    let file = &*file_name(flags, io).await?;
     let failed = "Error saving snapshot";
     let location = |text: &str, is_job: bool, io: &Io<'_>| {
         Location::new(text, &flags.s3, is_job, io).map_err(Failure::because(failed))
     };
-    // All arguments are checked before the first request.
+    // All arguments are checked before the download.
     let target = location(file, flags.report.is_some(), io)?;
     let mut older = Vec::new();
     for text in &flags.delete {
@@ -127,4 +136,31 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     }
     report.write(flags.report.as_deref())?;
     Ok(0)
+}
+
+/// FILE with the parts of `-append-filename`.
+async fn file_name(flags: &Flags, io: &mut Io<'_>) -> Result<String, Failure> {
+    let file = one_file(&flags.file)?;
+    if flags.append_filename.is_empty() {
+        return Ok(file.to_owned());
+    }
+    let agent = flags.api.client(io)?.self_().await;
+    let agent = agent
+        .map_err(Failure::because(
+            "Error reading the agent's datacenter and version",
+        ))?
+        .config;
+    let datacenter = flags.server.datacenter().unwrap_or(&agent.datacenter);
+    let dot = file.rfind('.').filter(|dot| !file[*dot..].contains('/'));
+    let (stem, extension) = file.split_at(dot.unwrap_or(file.len()));
+    let mut parts = vec![stem];
+    for (part, value) in [
+        (NamePart::Version, &*agent.version),
+        (NamePart::Dc, datacenter),
+    ] {
+        if flags.append_filename.contains(&part) {
+            parts.push(value);
+        }
+    }
+    Ok(parts.join("-") + extension)
 }
