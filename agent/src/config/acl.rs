@@ -23,6 +23,18 @@ pub enum DownPolicy {
     AsyncCache,
 }
 
+impl DownPolicy {
+    /// Its name in a configuration.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Allow => "allow",
+            Self::Deny => "deny",
+            Self::ExtendCache => "extend-cache",
+            Self::AsyncCache => "async-cache",
+        }
+    }
+}
+
 /// Which ACL objects a datacenter copies from the primary one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AclReplication {

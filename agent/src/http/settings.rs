@@ -54,6 +54,8 @@ pub struct Settings {
     pub acl: bool,
     /// The ACL default policy, for requests that no rule matches: `allow` or `deny`. Default allow.
     pub default_policy: &'static str,
+    /// `acl.down_policy`.
+    pub down_policy: &'static str,
     /// Whether services may connect where no intention matches. Default true.
     pub intentions_allow_by_default: bool,
     /// Whether that follows from `default_intention_policy`, and not from the ACL default policy. Default false.
@@ -117,6 +119,7 @@ impl Settings {
             connect: config.connect.enabled,
             acl: config.acl.enabled,
             default_policy: policy_name(config.acl.default_policy),
+            down_policy: config.acl.down_policy.name(),
             intentions_allow_by_default: config.intentions_allow_by_default(),
             has_intention_policy: config.default_intention_policy.is_some(),
             grpc_port: config.ports.grpc,

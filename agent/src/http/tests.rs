@@ -100,6 +100,7 @@ pub(super) fn settings() -> Settings {
         connect: true,
         acl: false,
         default_policy: "allow",
+        down_policy: "extend-cache",
         intentions_allow_by_default: true,
         has_intention_policy: false,
         grpc_port: None,

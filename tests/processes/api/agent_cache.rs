@@ -304,6 +304,10 @@ fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
         [&web, &db, "", &web].map(|token| instances(&read(token))),
         [1, 0, 0, 1]
     );
+    let expanded = server.json(&format!(
+        "/v1/acl/token/{accessor}?expanded&token={MANAGEMENT}"
+    ));
+    assert_eq!(expanded["AgentACLDownPolicy"], "extend-cache");
     for (list, permission) in [("nodes", "node:read"), ("services", "service:read")] {
         let output = client.cli(&["catalog", list]);
         assert!(output.stderr.contains(permission), "{}", output.stderr);

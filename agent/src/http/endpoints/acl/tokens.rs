@@ -131,6 +131,8 @@ struct Expanded<'a> {
     expanded_roles: Vec<RoleView<'a>>,
     #[serde(rename = "AgentACLDefaultPolicy")]
     default_policy: &'a str,
+    #[serde(rename = "AgentACLDownPolicy")]
+    down_policy: &'a str,
     resolved_by_agent: &'a str,
 }
 
@@ -378,6 +380,7 @@ async fn expanded<A: Api>(
             .map(|(role, names)| RoleView::of(role, names))
             .collect(),
         default_policy: server.settings().default_policy,
+        down_policy: server.settings().down_policy,
         resolved_by_agent: &server.settings().node_name,
     };
     Ok(headers.add_to(server.json(&request.params, &view)))
