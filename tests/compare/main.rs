@@ -77,13 +77,30 @@ fn compare(consul: &Path, chosen: &[String]) -> Result<usize, String> {
     let mut count = 0;
     for (name, group) in &groups {
         if is_chosen(name) {
-            count += compare_group(consul, name, group, &everywhere);
+            count += compare_group(consul, name, group, &everywhere, CommandLine::Own);
+            if group.requests.iter().any(|request| request.method == "RUN") {
+                let name = format!("{name}, by Consul's command line");
+                count += compare_group(consul, &name, group, &everywhere, CommandLine::Consul);
+            }
         }
     }
     Ok(count)
 }
 
-fn compare_group(consul: &Path, name: &str, group: &Group, everywhere: &[Known]) -> usize {
+/// Whose binary runs the commands that talk to this project's agent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CommandLine {
+    Own,
+    Consul,
+}
+
+fn compare_group(
+    consul: &Path,
+    name: &str,
+    group: &Group,
+    everywhere: &[Known],
+    command_line: CommandLine,
+) -> usize {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let block = AddressBlock::take();
     let start = |what: &str, program: &Path, host| {
@@ -92,6 +109,9 @@ fn compare_group(consul: &Path, name: &str, group: &Group, everywhere: &[Known])
     };
     let mut consul = start("consul", consul, 1);
     let mut agent = start("agent", &binary("agent"), 2);
+    if command_line == CommandLine::Consul {
+        agent.program.clone_from(&consul.program);
+    }
     let version = table::version(&consul.identity.version).unwrap_or_default();
     println!(
         "{name}: {} requests, Consul {}",
@@ -100,7 +120,8 @@ fn compare_group(consul: &Path, name: &str, group: &Group, everywhere: &[Known])
     );
     let mut count = 0;
     for request in &group.requests {
-        if request.since.is_some_and(|since| version < since) {
+        let is_foreign = request.needs_own_command_line && command_line == CommandLine::Consul;
+        if is_foreign || request.since.is_some_and(|since| version < since) {
             continue;
         }
         let (consul, agent) = (consul.answer(request), agent.answer(request));
@@ -108,7 +129,8 @@ fn compare_group(consul: &Path, name: &str, group: &Group, everywhere: &[Known])
             continue;
         }
         let mut found = Answer::differences(&consul, &agent);
-        for (field, words) in outdated(request, &found) {
+        let outdated = outdated(request, &found).into_iter();
+        for (field, words) in outdated.filter(|_| command_line == CommandLine::Own) {
             println!(
                 "\n  {} {}\n    {field}: the same now, so that the table need not list it: {words}",
                 request.method, request.path

@@ -24,10 +24,13 @@ const UNTIL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An agent, which is a cluster of its own.
 pub(crate) struct Peer {
-    program: PathBuf,
+    /// The binary that runs its commands: its own, unless another is set.
+    pub(crate) program: PathBuf,
     /// Where its commands run.
     folder: PathBuf,
     http: Http,
+    /// The token of its commands, if it has ACLs.
+    token: Option<&'static str>,
     pub(crate) identity: Identity,
     /// Values for `{NAME}`.
     kept: BTreeMap<String, String>,
@@ -74,6 +77,7 @@ impl Peer {
             program: program.to_owned(),
             folder,
             http,
+            token: settings.contains_key("acl").then_some(ROOT),
             identity: Identity {
                 ip,
                 version: version.expect("servers show their version").to_owned(),
@@ -109,6 +113,9 @@ impl Peer {
         let unordered = request.unordered;
         match request.method.as_str() {
             "RUN" => {
+                if let Some(name) = &request.file {
+                    fs::write(self.folder.join(name), &body).expect("a file in a temporary folder");
+                }
                 let words = path.split(' ').map(|word| word.trim_matches('\''));
                 let output = self.run(words, &body);
                 let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -151,6 +158,7 @@ impl Peer {
         command
             .env_clear()
             .env("CONSUL_HTTP_ADDR", self.http.address.to_string())
+            .envs(self.token.map(|token| ("CONSUL_HTTP_TOKEN", token)))
             .env("HOME", &self.folder)
             .env("PATH", "/usr/bin:/bin")
             .args(words)

@@ -15,8 +15,10 @@
 //! | setting | meaning |
 //! | --- | --- |
 //! | `keep NAME POINTER` | keeps a value of the answer, by its JSON pointer |
+//! | `file NAME` | writes the body of a command to this file, too |
 //! | `until TEXT` | asks again until the answer has this text, for changes that arrive later |
 //! | `only FIELD...` | compares these fields alone |
+//! | `own` | a command that is not compared when Consul's command line talks to both |
 //! | `unordered` | the order of lists means nothing |
 //! | `differs FIELD: WORDS` | a known difference. The words are from the sentence of the compatibility page about it. |
 //! | `since VERSION [FIELD]` | new in this version of Consul: the field, or all of the endpoint |
@@ -52,10 +54,14 @@ pub(crate) struct Request {
     pub(crate) body: String,
     /// Names and JSON pointers of values for later requests.
     pub(crate) keep: Vec<(String, String)>,
+    /// The file that gets the body of a command.
+    pub(crate) file: Option<String>,
     pub(crate) until: Option<String>,
     /// Patterns of the fields that count; all if empty.
     pub(crate) only: Vec<String>,
     pub(crate) unordered: bool,
+    /// Whether it is compared only when each agent has its own command line.
+    pub(crate) needs_own_command_line: bool,
     /// Whether two refusals count as the same, whatever their status and words.
     pub(crate) any_refusal: bool,
     /// The version of Consul that brought it.
@@ -162,8 +168,10 @@ fn parse(text: &str) -> Result<Group, String> {
                     let kept = (name.to_owned(), pointer.to_owned());
                     request.keep.push(kept);
                 }
+                "file" => request.file = Some(rest.to_owned()),
                 "until" => request.until = Some(rest.to_owned()),
                 "only" => request.only = rest.split(' ').map(str::to_owned).collect(),
+                "own" => request.needs_own_command_line = true,
                 "unordered" => request.unordered = true,
                 "differs" => {
                     let (field, words) = rest.split_once(": ").ok_or_else(wrong)?;
