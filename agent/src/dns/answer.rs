@@ -165,24 +165,36 @@ impl RecordBuilder<'_> {
         })
     }
 
+    /// The addresses of instances, or else one alias: a name with a CNAME has no other record (RFC 1034, 3.6.2).
     fn addresses(&self, instances: &[ServiceHealth], ttl: u32) -> Vec<Group> {
         let limit = match self.settings.a_record_limit {
             0 => usize::MAX,
             limit => limit,
         };
         let mut added = BTreeSet::new();
-        let groups = instances.iter().filter_map(|entry| {
+        let (mut groups, mut alias) = (Vec::new(), None);
+        for entry in instances {
             let address = match entry.service.address.as_str() {
                 "" => entry.node.address.as_str(),
                 own => own,
             };
-            let answers = address_records(self.name, address, ttl, self.kind);
-            (!answers.is_empty() && added.insert(address)).then_some(Group {
-                answers,
+            let group = Group {
+                answers: address_records(self.name, address, ttl, self.kind),
                 additionals: Vec::new(),
-            })
-        });
-        groups.take(limit).collect()
+            };
+            match group.answers.first().map(Record::record_type) {
+                Some(RecordType::CNAME) => alias = alias.or(Some(group)),
+                Some(_) if added.insert(address) => groups.push(group),
+                _ => {}
+            }
+            if groups.len() == limit {
+                break;
+            }
+        }
+        if groups.is_empty() {
+            groups.extend(alias);
+        }
+        groups
     }
 
     fn srv_records(&self, instances: &[ServiceHealth], ttl: u32) -> Vec<Group> {
@@ -227,13 +239,16 @@ impl RecordBuilder<'_> {
         }])
     }
 
-    /// The PTR records of an address.
+    /// The PTR records of an address: its nodes, or if it has none, its services.
     pub(super) fn pointer(&self, nodes: &[Arc<Node>], services: &[Arc<Service>]) -> Content {
         let node_names = nodes.iter().filter_map(|node| self.node_name(&node.node));
         let service_names = services
             .iter()
             .filter_map(|s| self.name_in_domain(&[&s.service, "service", self.datacenter]));
-        let names: Vec<Name> = node_names.chain(service_names).collect();
+        let mut names: Vec<Name> = node_names.collect();
+        if names.is_empty() {
+            names.extend(service_names);
+        }
         let mut groups: Vec<Group> = Vec::new();
         for name in names {
             let data = RData::PTR(PTR(name));

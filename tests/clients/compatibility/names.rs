@@ -17,7 +17,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
         "web.service.consul",
         "SRV",
         Same,
-        "A, AAAA, SRV, CNAME, ANY; healthy instances only",
+        "A, AAAA, SRV, CNAME, ANY; healthy instances only; one CNAME, and only if no instance has an address of the type",
     ),
     (
         "`TAG.SERVICE.service[.DC]`",
@@ -53,7 +53,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
         "5.0.0.10.in-addr.arpa",
         "PTR",
         Same,
-        "of nodes and services, IPv4 and IPv6",
+        "of nodes, else of services; IPv4 and IPv6",
     ),
     (
         "`SERVICE.connect[.DC]`",

@@ -1,7 +1,7 @@
 //! A client agent shields the servers: it shares blocking queries, and answers from its cache while they are away.
 
 use std::io::{self, Write as _};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -80,6 +80,19 @@ fn register(server: &Agent, node: u8) {
 
 fn instances(reply: &Reply) -> usize {
     reply.json().as_array().expect("a list").len()
+}
+
+#[test]
+fn a_forwarded_request_is_answered_after_its_client_has_closed_the_sending_side() {
+    let cluster = server_and_client("", "");
+    let mut stream = TcpStream::connect(cluster["B"].http().address).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    stream
+        .write_all(b"PUT /v1/kv/a HTTP/1.0\r\nContent-Length: 1\r\n\r\nx")
+        .unwrap();
+    stream.shutdown(Shutdown::Write).unwrap();
+    let response = io::read_to_string(stream).unwrap();
+    assert!(response.ends_with("\r\n\r\ntrue"), "{response}");
 }
 
 #[test]
@@ -200,6 +213,13 @@ fn cached_results_follow_changes_and_outlast_the_servers() {
                 .ok_or(format!("{seen:?}"))
         });
     };
+    let oversized = format!("/v1/health/service/{}?cached", "n".repeat(60_000));
+    for _ in 0..2 {
+        assert_eq!(
+            client.get(&oversized).unwrap().header("x-cache"),
+            Some("MISS")
+        );
+    }
     let first = client.get(WEB).unwrap();
     assert_eq!(
         (first.header("x-cache"), instances(&first)),
@@ -243,6 +263,37 @@ fn cached_results_follow_changes_and_outlast_the_servers() {
 }
 
 #[test]
+fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_away() {
+    let mut cluster = server_and_client("", r#"performance { rpc_hold_timeout = "1h" }"#);
+    register(&cluster["A"], 1);
+    let query = br#"{"Name": "q", "Service": {"Service": "web"}}"#;
+    cluster["A"]
+        .http()
+        .request("POST", "/v1/query", query)
+        .unwrap();
+    let client = cluster["B"].http();
+    let path = "/v1/query/q/execute?cached";
+    assert_eq!(client.get(path).unwrap().status, 200);
+    wait_for_blocking_queries(&cluster["A"], 2);
+    cluster["A"].kill();
+    eventually("the client knows", || {
+        match client.get(path).unwrap().header("age") {
+            Some("0") | None => Err("the result counts as current"),
+            Some(_) => Ok(()),
+        }
+    });
+    eventually("the stale result is served", || {
+        let mut stream = TcpStream::connect(client.address)?;
+        stream.set_read_timeout(Some(DEADLINE / 4))?;
+        let control = "Cache-Control: max-age=1, stale-if-error=3600";
+        write!(stream, "GET {path} HTTP/1.0\r\n{control}\r\n\r\n")?;
+        let response = io::read_to_string(stream)?;
+        assert!(response.contains("127.1.0.1"), "{response}");
+        Ok::<_, io::Error>(())
+    });
+}
+
+#[test]
 fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
     let cluster = server_and_client(WITH_ACLS, "");
     let (server, client) = (&cluster["A"], &cluster["B"]);
@@ -253,6 +304,15 @@ fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
         [&web, &db, "", &web].map(|token| instances(&read(token))),
         [1, 0, 0, 1]
     );
+    let expanded = server.json(&format!(
+        "/v1/acl/token/{accessor}?expanded&token={MANAGEMENT}"
+    ));
+    assert_eq!(expanded["AgentACLDownPolicy"], "extend-cache");
+    for (list, permission) in [("nodes", "node:read"), ("services", "service:read")] {
+        let output = client.cli(&["catalog", list]);
+        assert!(output.stderr.contains(permission), "{}", output.stderr);
+        assert_eq!(output.success(), "");
+    }
     let deleted = server
         .http()
         .delete(&format!("/v1/acl/token/{accessor}?token={MANAGEMENT}"));
