@@ -3315,7 +3315,7 @@ spec:
                     description: |-
                       Take a snapshot before the servers change to another image, and before they are scaled down.
                       Only if the cluster has a ConsulSnapshotSchedule that is not suspended, whose destination it
-                      uses. Default: true.
+                      uses. Default: true, or false for a cluster that was created before release 0.4.0.
                     nullable: true
                     type: boolean
                 type: object

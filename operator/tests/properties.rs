@@ -568,6 +568,7 @@ fn observed() -> impl Strategy<Value = Observed> {
     );
     all.prop_map(
         |(bootstrap, servers, clients, image_check, hibernation, backup, copy)| Observed {
+            expired: Vec::new(),
             foreign_volumes: None,
             safety_snapshot: None,
             clients_refused: false,
