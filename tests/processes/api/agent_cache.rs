@@ -264,7 +264,7 @@ fn cached_results_follow_changes_and_outlast_the_servers() {
 
 #[test]
 fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_away() {
-    let mut cluster = server_and_client("", r#"performance { rpc_hold_timeout = "1h" }"#);
+    let mut cluster = server_and_client("", "");
     register(&cluster["A"], 1);
     let query = br#"{"Name": "q", "Service": {"Service": "web"}}"#;
     cluster["A"]
@@ -284,7 +284,8 @@ fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_away() {
     });
     eventually("the stale result is served", || {
         let mut stream = TcpStream::connect(client.address)?;
-        stream.set_read_timeout(Some(DEADLINE / 4))?;
+        // Below `rpc_hold_timeout`. A slow machine only needs another attempt.
+        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
         let control = "Cache-Control: max-age=1, stale-if-error=3600";
         write!(stream, "GET {path} HTTP/1.0\r\n{control}\r\n\r\n")?;
         let response = io::read_to_string(stream)?;
