@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 
 use super::image_check::CheckResult;
 use super::objects::{self, Object, replica_count};
+use super::read::unless_refused;
 use super::{Error, Kube, names, pod_status};
 use crate::crd::ConsulCluster;
 use crate::live_settings::Settings;
@@ -22,7 +23,6 @@ impl Kube {
         &mut self,
         answers: &BTreeMap<String, Answers>,
     ) -> Result<Option<ImageCheck>, Error> {
-        self.unchecked = None;
         let Some(current) = self.protected_image().map(str::to_owned) else {
             return Ok(None);
         };
@@ -71,16 +71,7 @@ impl Kube {
     /// The resource with the configuration that agents start with now. None if that is the spec's, or is not known.
     async fn with_published_config(&self) -> Result<Option<ConsulCluster>, Error> {
         let name = names::config(&self.name);
-        let map = match self
-            .api::<ConfigMap>()
-            .get_opt(&name)
-            .await
-            .map_err(Error::from)
-        {
-            // Reported where the ConfigMap is applied.
-            Err(error) if error.refusal().is_some() => None,
-            other => other?,
-        };
+        let map = unless_refused(self.api::<ConfigMap>().get_opt(&name).await)?;
         let map = map.filter(|map| super::ownership::is_controlled(&map.metadata, &self.cluster));
         let mut former = self.cluster.clone();
         if let Some(config) = map.as_ref().and_then(objects::published_config) {

@@ -25,6 +25,14 @@ async fn events(api: Api<Event>, fields: &str) -> Result<Vec<Event>, Error> {
     }
 }
 
+/// An object that the operator may not read counts as absent. The refusal is reported where the object is applied.
+pub(super) fn unless_refused<K>(found: kube::Result<Option<K>>) -> Result<Option<K>, Error> {
+    match found.map_err(Error::from) {
+        Err(error) if error.refusal().is_some() => Ok(None),
+        other => other,
+    }
+}
+
 /// The Events about pods that the workload with this UID could not create.
 async fn failed_creates(api: Api<Event>, uid: &str) -> Result<Vec<Event>, Error> {
     events(
@@ -54,12 +62,7 @@ impl Kube {
             return Ok(None);
         }
         let name = names::client_agent(&self.name);
-        let found = self.api::<DaemonSet>().get_opt(&name).await;
-        match found.map_err(Error::from) {
-            // Reported where the DaemonSet is applied.
-            Err(error) if error.refusal().is_some() => Ok(None),
-            other => other,
-        }
+        unless_refused(self.api().get_opt(&name).await)
     }
 
     /// Reads the DaemonSet, after it was applied. Returns the problem of one that cannot create all of its pods.
