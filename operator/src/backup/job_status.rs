@@ -2,10 +2,15 @@
 
 use k8s_openapi::api::batch::v1::{Job, JobCondition};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use serde::Deserialize;
 
 use crate::names;
+
+/// Reason of the conditions of a snapshot or restore whose Job makes no progress.
+pub(super) const POD_PROBLEM: &str = "PodProblem";
+
+const LATE: &str = "time limit exceeded";
 
 /// Report of the agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -104,19 +109,16 @@ pub(crate) fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatu
         let summary = pods.iter().rev().find_map(|pod| failure(pod));
         let stuck = || pods.iter().rev().find_map(|pod| problem(pod));
         let why = match summary.or_else(stuck) {
-            Some(summary) if failed.reason.as_deref() == Some("DeadlineExceeded") => {
-                format!("time limit exceeded; {summary}")
-            }
+            Some(summary) if is_late(job) => format!("{LATE}; {summary}"),
             Some(summary) => summary,
             None => platform,
         };
         return JobStatus::Failed { uid, why };
     }
     // The Job would not notice it until its time limit. One that may retry does so if the sidecar ends.
-    if job
-        .spec
-        .as_ref()
-        .is_some_and(|spec| spec.backoff_limit == Some(0))
+    let spec = job.spec.as_ref();
+    let runs_once = spec.is_some_and(|spec| spec.backoff_limit == Some(0));
+    if runs_once
         && let Some(pod) = pods.last().filter(|pod| has_running_sidecar(pod))
         && let Some(end) = terminated(pod)
     {
@@ -124,19 +126,45 @@ pub(crate) fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatu
         let why = failure(pod).unwrap_or_else(ended);
         return JobStatus::Failed { uid, why };
     }
-    let spec = job.spec.as_ref();
     if spec.and_then(|spec| spec.suspend) == Some(true) {
         return JobStatus::Suspended { uid };
     }
     let problem = pods.iter().rev().find_map(|pod| {
         problem(pod).or_else(|| {
             let summary = failure(pod)?;
-            Some(format!("an attempt failed, retrying: {summary}"))
+            Some(match runs_once {
+                true => summary,
+                false => format!("an attempt failed, retrying: {summary}"),
+            })
         })
     });
     // A pod has succeeded a moment before its Job is complete.
     let problem = problem.filter(|_| !pods.iter().any(|pod| has_succeeded(pod)));
     JobStatus::Running { uid, problem }
+}
+
+/// Keeps the problem in the conditions of its owner for a Job without a pod: Kubernetes deletes the pod at the time
+/// limit, and with it the cause.
+pub(crate) fn keep_problem(status: &mut JobStatus, job: &Job, before: &[Condition]) {
+    let Some(last) = before.iter().find(|one| one.reason == POD_PROBLEM) else {
+        return;
+    };
+    let counts = job
+        .status
+        .iter()
+        .flat_map(|status| [status.active, status.terminating, status.failed]);
+    let had_pod = counts.flatten().any(|count| count > 0);
+    match status {
+        JobStatus::Running { problem, .. } if had_pod && problem.is_none() => {
+            *problem = Some(last.message.clone());
+        }
+        JobStatus::Failed { why, .. } if is_late(job) => *why = format!("{LATE}; {}", last.message),
+        _ => {}
+    }
+}
+
+fn is_late(job: &Job) -> bool {
+    condition(job, "Failed").is_some_and(|one| one.reason.as_deref() == Some("DeadlineExceeded"))
 }
 
 /// The pods of a Job, oldest first.

@@ -84,8 +84,13 @@ pub(crate) fn missing_entries(object: &ObjectMeta, all: &[String]) -> Option<Str
     (!is_whole).then(|| newest.join(" "))
 }
 
-/// Why a restore waits for a confirmation, if it may have run before under another UID.
-pub(crate) fn unconfirmed(restore: &ConsulRestore, started: &[String]) -> Option<String> {
+/// Why a restore waits for a confirmation, if it may have run before under another UID, or if the restore `later` has
+/// overtaken it.
+pub(crate) fn unconfirmed(
+    restore: &ConsulRestore,
+    started: &[String],
+    later: Option<&str>,
+) -> Option<String> {
     let (metadata, own) = (&restore.metadata, entry(restore));
     let (hash, uid) = own.split_once('=')?;
     if annotation(metadata, CONFIRM) == Some(uid) {
@@ -94,9 +99,11 @@ pub(crate) fn unconfirmed(restore: &ConsulRestore, started: &[String]) -> Option
     let is_earlier = |one: &String| *one != own && one.split('=').next() == Some(hash);
     let has_label = |labels: &BTreeMap<String, String>| labels.contains_key(VELERO);
     let why = if started.iter().any(is_earlier) {
-        "a ConsulRestore with this name and source has run on this cluster before"
+        "a ConsulRestore with this name and source has run on this cluster before".to_owned()
     } else if metadata.labels.as_ref().is_some_and(has_label) {
-        "Velero has restored this resource without its status, so it may have run before"
+        "Velero has restored this resource without its status, so it may have run before".to_owned()
+    } else if let Some(later) = later {
+        format!("this restore was waiting when the ConsulRestore \"{later}\" started")
     } else {
         return None;
     };
@@ -122,8 +129,8 @@ mod tests {
     fn only_the_same_restore_under_another_uid_needs_a_confirmation() {
         let first = restore(json!({"name": "back", "uid": "11111111-a"}), "monday");
         let started = [entry(&first)];
-        let waits = |metadata, snapshot| unconfirmed(&restore(metadata, snapshot), &started);
-        assert_eq!(unconfirmed(&first, &started), None);
+        let waits = |metadata, snapshot| unconfirmed(&restore(metadata, snapshot), &started, None);
+        assert_eq!(unconfirmed(&first, &started, None), None);
         let again = json!({"name": "back", "uid": "22222222-a"});
         let why = waits(again.clone(), "monday").unwrap();
         assert!(

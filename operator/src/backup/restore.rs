@@ -4,6 +4,9 @@
 //! where the API server does not allow changes, and only then may this Job start. Whatever fails in
 //! between, no other Job is ever started: if the recorded Job is gone, the restore has failed.
 //! A resource that is created again has no status; `once` recognises it.
+//!
+//! A Job can be held up for long, for example by a quota. It must not run once its cluster is deleted or another restore
+//! has started, because it would replace data that nobody meant it for.
 
 use std::time::Duration;
 
@@ -12,7 +15,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
 use super::job::{self, JobOwner, JobRequest, Recipient};
-use super::job_status::JobStatus;
+use super::job_status::{JobStatus, POD_PROBLEM};
 use super::location::Location;
 use super::{Summary, conditions, not_ready_for_jobs, once, snapshot};
 use crate::crd::{
@@ -37,6 +40,8 @@ pub(crate) struct Input<'a> {
     pub snapshot: Option<&'a ConsulSnapshot>,
     /// The restores that were started on the cluster's data.
     pub started: &'a [String],
+    /// All restores of the namespace.
+    pub others: &'a [ConsulRestore],
     /// State of its Job.
     pub job: JobStatus,
     /// Agent image.
@@ -54,6 +59,11 @@ pub(crate) enum JobAction {
     CreateSuspended(Value),
     /// Start the Job, whose UID is already in the status.
     Resume {
+        /// UID of the Job.
+        uid: String,
+    },
+    /// Delete the Job and its pod.
+    Cancel {
         /// UID of the Job.
         uid: String,
     },
@@ -200,7 +210,7 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> (Summary, JobA
             AGAIN,
         )
     };
-    if let Some(why) = once::unconfirmed(input.restore, input.started) {
+    if let Some(why) = once::unconfirmed(input.restore, input.started, later_restore(input)) {
         return waits("ConfirmationNeeded", why);
     }
     let spec = &input.restore.spec;
@@ -253,6 +263,34 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> (Summary, JobA
     )
 }
 
+/// The name of a restore into the same cluster that has started since this one was started, or else created.
+fn later_restore<'a>(input: &Input<'a>) -> Option<&'a str> {
+    let started = |restore: &ConsulRestore| restore.status.as_ref()?.start_time.clone();
+    let own = input.restore;
+    let since = started(own).or(own.metadata.creation_timestamp.clone())?;
+    let mut others = input.others.iter();
+    let later = others.find(|other| {
+        other.spec.cluster == own.spec.cluster
+            && other.metadata.uid != own.metadata.uid
+            && started(other).is_some_and(|at| at > since)
+    });
+    later?.metadata.name.as_deref()
+}
+
+/// Why a Job that was started must not go on.
+fn superseded(input: &Input<'_>, started: Option<&Time>) -> Option<String> {
+    let created = input
+        .cluster
+        .map(|cluster| cluster.metadata.creation_timestamp.as_ref());
+    if created.is_none_or(|created| created > started) {
+        return Some(format!(
+            "the cluster \"{}\" was deleted",
+            input.restore.spec.cluster
+        ));
+    }
+    later_restore(input).map(|name| format!("the ConsulRestore \"{name}\" was started later"))
+}
+
 /// Only the recorded Job may run.
 fn after_recorded(
     input: &Input<'_>,
@@ -261,6 +299,13 @@ fn after_recorded(
 ) -> (Summary, JobAction, Duration) {
     let gone = "the Job was deleted before it reported a result, so the restore may or may not have happened: check the data, and create a new ConsulRestore if needed";
     let (uid, found) = match &input.job {
+        JobStatus::Suspended { uid } | JobStatus::Running { uid, .. }
+            if let Some(why) = superseded(input, status.start_time.as_ref()) =>
+        {
+            let text = format!("cancelled before it reported a result, because {why}");
+            let result = summary(JobPhase::Failed, "Superseded", text);
+            (uid, (result, JobAction::Cancel { uid: uid.clone() }, AGAIN))
+        }
         JobStatus::Absent | JobStatus::Foreign => {
             return (
                 summary(JobPhase::Failed, "JobGone", gone),
@@ -274,7 +319,7 @@ fn after_recorded(
         }
         JobStatus::Running { uid, problem } => {
             let result = match problem {
-                Some(problem) => summary(JobPhase::Running, "PodProblem", problem),
+                Some(problem) => summary(JobPhase::Running, POD_PROBLEM, problem),
                 None => summary(JobPhase::Running, "Running", "restoring the snapshot"),
             };
             (uid, (result, JobAction::Nothing, AGAIN))

@@ -7,7 +7,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use super::job::{self, JobOwner, JobRequest, Recipient};
-use super::job_status::JobStatus;
+use super::job_status::{JobStatus, POD_PROBLEM};
 use super::location::Location;
 use super::{SCHEDULE, Summary, conditions, hibernates, not_ready_for_jobs, once};
 use crate::crd::{ConsulCluster, ConsulSnapshot, ConsulSnapshotStatus, JobPhase};
@@ -147,7 +147,7 @@ pub(crate) fn decide(input: &Input<'_>) -> Decision {
         }
         JobStatus::Running { problem, .. } => {
             let summary = match problem {
-                Some(problem) => summary(JobPhase::Running, "PodProblem", problem.clone()),
+                Some(problem) => summary(JobPhase::Running, POD_PROBLEM, problem.clone()),
                 None => summary(JobPhase::Running, "Running", "taking the snapshot".into()),
             };
             (summary, JobAction::Nothing)

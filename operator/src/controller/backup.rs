@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{
     ApiResource, DeleteParams, DynamicObject, ListParams, Patch, Preconditions, PropagationPolicy,
@@ -221,9 +222,10 @@ impl Worker {
         let found = api.get_opt(name).await?.ok_or(Error::Gone)?;
         self.record_result(&found).await?;
         let cluster = self.cluster(namespace, &found.spec.cluster).await?;
-        let job = self.job(namespace, &snapshot::job_owner(&found)).await?;
-        let expired = self.expired(namespace, &found, &job).await?;
         let before = found.status.clone().unwrap_or_default();
+        let job_owner = snapshot::job_owner(&found);
+        let job = self.job(namespace, &job_owner, &before.conditions).await?;
+        let expired = self.expired(namespace, &found, &job).await?;
         let target = cluster.as_ref().filter(|_| !before.phase.is_final());
         let decision = snapshot::decide(&snapshot::Input {
             snapshot: &found,
@@ -234,7 +236,6 @@ impl Worker {
             expired,
             now: (self.now)(),
         });
-        let job_owner = snapshot::job_owner(&found);
         match &decision.action {
             snapshot::JobAction::Nothing => {}
             snapshot::JobAction::Create(job) => {
@@ -388,7 +389,8 @@ impl Worker {
             foreign_service: self.foreign_service(namespace, cluster.as_ref()).await?,
             snapshot: source.as_ref(),
             started: &records.entries(),
-            job: self.job(namespace, &job_owner).await?,
+            others: &self.list(namespace, &ListParams::default()).await?,
+            job: self.job(namespace, &job_owner, &status.conditions).await?,
             image: self.image(cluster.as_ref()),
             now: (self.now)(),
         });
@@ -398,6 +400,10 @@ impl Worker {
             restore::JobAction::Resume { uid } => {
                 self.resume(namespace, &job::name(&job_owner), uid).await?;
                 tracing::info!(namespace, restore = name, "restore started");
+            }
+            restore::JobAction::Cancel { uid } => {
+                self.delete_job(namespace, &job::name(&job_owner), uid)
+                    .await?;
             }
         }
         let ends = decision.status.phase.is_final();
@@ -450,10 +456,17 @@ impl Worker {
         own.or(self.shared.image.as_deref())
     }
 
-    async fn job(&self, namespace: &str, job_owner: &JobOwner<'_>) -> Result<JobStatus, Error> {
+    /// State of the Job of a resource with these conditions.
+    async fn job(
+        &self,
+        namespace: &str,
+        job_owner: &JobOwner<'_>,
+        conditions: &[Condition],
+    ) -> Result<JobStatus, Error> {
         let name = job::name(job_owner);
         let job = self.api::<Job>(namespace).get_opt(&name).await?;
-        self.status_of(namespace, job_owner, job.as_ref()).await
+        self.status_of(namespace, job_owner, job.as_ref(), conditions)
+            .await
     }
 
     /// State of a Job that was read.
@@ -462,6 +475,7 @@ impl Worker {
         namespace: &str,
         job_owner: &JobOwner<'_>,
         job: Option<&Job>,
+        conditions: &[Condition],
     ) -> Result<JobStatus, Error> {
         let name = job::name(job_owner);
         let pods = match job {
@@ -472,14 +486,16 @@ impl Worker {
             None => Vec::new(),
         };
         let mut status = job_status::read(job, &pods, job_owner.uid);
-        if let (JobStatus::Running { problem, .. }, Some(job), true) =
-            (&mut status, job, pods.is_empty())
-        {
+        let Some(job) = job.filter(|_| pods.is_empty()) else {
+            return Ok(status);
+        };
+        if let JobStatus::Running { problem, .. } = &mut status {
             *problem = match self.missing_account(namespace, job).await? {
                 Some(problem) => Some(problem),
                 None => pod_refusal(self.api(namespace), &job.metadata).await?,
             };
         }
+        job_status::keep_problem(&mut status, job, conditions);
         Ok(status)
     }
 
@@ -495,24 +511,31 @@ impl Worker {
         Ok(found.is_none().then(text))
     }
 
-    /// Snapshots of the schedule with that UID. Not listed as typed objects, so that one that this
-    /// version cannot read does not affect the others.
+    /// Snapshots of the schedule with that UID.
     async fn made(&self, namespace: &str, uid: &str) -> Result<Vec<ConsulSnapshot>, Error> {
         let with = ListParams::default().labels(&format!("{SCHEDULE_UID}={uid}"));
-        let resource = ApiResource::erase::<ConsulSnapshot>(&());
+        self.list(namespace, &with).await
+    }
+
+    /// Not listed as typed objects, so that one that this version cannot read does not affect the others.
+    async fn list<K>(&self, namespace: &str, with: &ListParams) -> Result<Vec<K>, Error>
+    where
+        K: Resource<DynamicType = ()> + DeserializeOwned,
+    {
+        let resource = ApiResource::erase::<K>(&());
         let api: Api<DynamicObject> =
             Api::namespaced_with(self.shared.client.clone(), namespace, &resource);
         let read = |object: DynamicObject| {
-            let snapshot = object.name_any();
-            match object.try_parse::<ConsulSnapshot>() {
+            let name = object.name_any();
+            match object.try_parse::<K>() {
                 Ok(read) => Some(read),
                 Err(error) => {
-                    tracing::warn!(namespace, snapshot, %error, "cannot be read, ignored");
+                    tracing::warn!(namespace, kind = resource.kind, name, %error, "cannot be read, ignored");
                     None
                 }
             }
         };
-        let all = api.list(&with).await?;
+        let all = api.list(with).await?;
         Ok(all.items.into_iter().filter_map(read).collect())
     }
 

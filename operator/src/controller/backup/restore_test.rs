@@ -29,7 +29,9 @@ impl Worker {
             cluster,
             image: self.image(cluster),
             tested: notes.and_then(|notes| notes.get(restore_test::SNAPSHOT).cloned()),
-            job: self.status_of(namespace, &job_owner, job.as_ref()).await?,
+            job: self
+                .status_of(namespace, &job_owner, job.as_ref(), &[])
+                .await?,
             now: (self.now)(),
         };
         let done = match restore_test::decide(&input, decision) {

@@ -96,6 +96,85 @@ async fn a_restore_whose_job_is_lost_has_failed() {
     assert_eq!(scene.names("jobs"), [""; 0]);
 }
 
+/// A cluster with the restore `stuck`, whose pod has not started for a minute.
+async fn with_stuck_restore() -> Scene {
+    let scene = Scene::new(json!({"servers": 1})).await;
+    let source = json!({"destination": claim(), "file": "old.snap"});
+    scene.make(
+        "ConsulRestore",
+        "stuck",
+        json!({"cluster": "demo", "source": source}),
+    );
+    for _ in 0..3 {
+        scene.restore("stuck").await;
+    }
+    scene.pass(1);
+    assert_eq!(scene.restore("stuck").await["phase"], "Running");
+    scene
+}
+
+#[tokio::test]
+async fn a_stuck_restore_does_not_outlive_its_cluster() {
+    for is_created_again in [false, true] {
+        let scene = with_stuck_restore().await;
+        scene.platform.world().delete_cluster();
+        if is_created_again {
+            let mut world = scene.platform.world();
+            world.make_cluster(json!({"servers": 1}));
+            world.edit("consulclusters", "demo")["metadata"]["creationTimestamp"] =
+                json!("2026-11-23T12:01:00Z");
+        }
+        let status = scene.restore("stuck").await;
+        assert_eq!(condition(&status, "Stalled"), "True Superseded");
+        assert_eq!(scene.names("jobs"), [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn a_later_restore_cancels_a_stuck_one_and_holds_back_one_that_waits() {
+    let scene = with_stuck_restore().await;
+    let spec = json!({"cluster": "demo", "source": {"snapshot": "missing"}});
+    scene.make("ConsulRestore", "waiting", spec);
+    scene.pass(1);
+    let source = json!({"destination": claim(), "file": "new.snap"});
+    scene.make(
+        "ConsulRestore",
+        "later",
+        json!({"cluster": "demo", "source": source}),
+    );
+    for _ in 0..3 {
+        scene.restore("later").await;
+    }
+    assert_eq!(
+        condition(&scene.restore("stuck").await, "Stalled"),
+        "True Superseded"
+    );
+    assert_eq!(
+        condition(&scene.restore("waiting").await, "Reconciling"),
+        "True ConfirmationNeeded"
+    );
+    scene.end(&End::Saved(&[]));
+    assert_eq!(scene.restore("later").await["phase"], "Completed");
+}
+
+#[tokio::test]
+async fn the_cause_outlives_the_pod_that_is_deleted_at_the_time_limit() {
+    let scene = with_stuck_restore().await;
+    let cause = "persistentvolumeclaim keep not found";
+    scene.pod(
+        json!({"conditions": [{"type": "PodScheduled", "status": "False", "message": cause}]}),
+    );
+    scene.restore("stuck").await;
+    let job = scene.names("jobs")[0].clone();
+    scene.platform.world().remove("pods", &format!("{job}-x"));
+    scene.platform.world().edit("jobs", &job)["status"] = json!({"active": 1});
+    scene.restore("stuck").await;
+    let late = json!({"type": "Failed", "status": "True", "reason": "DeadlineExceeded", "message": "too late"});
+    scene.platform.world().edit("jobs", &job)["status"] = json!({"conditions": [late]});
+    let status = scene.restore("stuck").await;
+    assert_eq!(status["message"], format!("time limit exceeded; {cause}"));
+}
+
 /// The operator is interrupted before and after each request. Only one Job ever runs.
 #[tokio::test]
 async fn a_restore_runs_once_despite_an_interruption_at_any_request() {
