@@ -5530,7 +5530,7 @@ spec:
             limits:
               memory: 128Mi
             requests:
-              cpu: 20m
+              cpu: 100m
               memory: 64Mi
       tolerations:
         - effect: NoExecute

@@ -54,7 +54,7 @@ serviceAccount:
 
 resources:
   requests:
-    cpu: 20m
+    cpu: 100m
     memory: 64Mi
   limits:
     memory: 128Mi
