@@ -35,6 +35,14 @@ use crate::agent_config::{configurations, field};
 use crate::crd::{ConsulCluster, Stage};
 use crate::names;
 
+// How the descriptions of the operator's tokens start. `remove-datacenter` finds tokens by them, also those of older
+// releases, so they cannot change.
+pub(crate) const AGENT_TOKEN: &str =
+    "Agents of this cluster register themselves and their services' checks";
+pub(crate) const DNS_TOKEN: &str = "Agents of this cluster answer DNS";
+pub(crate) const OPERATOR_TOKEN: &str = "Operator of ConsulCluster";
+pub(crate) const REPLICATION_TOKEN: &str = "Replication to";
+
 /// Name of the ACL policy with which agents answer DNS.
 pub(crate) const DNS_POLICY: &str = "consul-operator-dns";
 

@@ -70,9 +70,15 @@ pub(super) fn start(
     Some(Action::Save(Box::new(kept), why.to_owned()))
 }
 
-/// Agents with outdated certificates reload them. During a change, agents that do not respond are
-/// waited for, unless it is a renewal that is due.
+/// Agents with outdated certificates reload them, and those with expired ones restart as soon as there is a valid one.
+/// During a change, agents that do not respond are waited for, unless it is a renewal that is due.
 pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> Option<Action> {
+    if !evidence.expired.is_empty() {
+        let client = secrets.client.as_ref();
+        if client.is_some_and(|client| !has_expired(&client.cert, evidence.now)) {
+            return Some(Action::Restart(evidence.expired.clone()));
+        }
+    }
     let expected = |server: bool| {
         let pair = if server {
             Some(&secrets.server)
@@ -142,7 +148,7 @@ pub(super) fn continue_rotation(secrets: &ClusterSecrets, next: &NextCertificate
 pub(crate) fn is_renewing(secrets: &ClusterSecrets, now: i64) -> bool {
     match &secrets.next {
         _ if secrets.stages.tls < Stage::Full => false,
-        _ if pem::validity(&secrets.server.cert).is_ok_and(|valid| valid.ends < now) => true,
+        _ if has_expired(&secrets.server.cert, now) => true,
         // Among several authorities of the user, another one may have signed the new certificates.
         Some(next) => {
             next.authorities == secrets.authorities
@@ -150,6 +156,10 @@ pub(crate) fn is_renewing(secrets: &ClusterSecrets, now: i64) -> bool {
         }
         None => expires_soon(&secrets.server.cert, now),
     }
+}
+
+fn has_expired(pem: &str, now: i64) -> bool {
+    pem::validity(pem).is_ok_and(|valid| valid.ends < now)
 }
 
 /// Whether less than a third of the lifetime is left.

@@ -20,6 +20,8 @@ pub(crate) struct Evidence {
     pub files: BTreeMap<String, (bool, String)>,
     /// Agents whose certificates are unknown, because they do not respond or are being replaced.
     pub unknown: Vec<String>,
+    /// Pods of the DaemonSet whose certificate has expired. The planner restarts all other such agents.
+    pub expired: Vec<String>,
     /// Members that are alive in gossip and not pods of this cluster. The operator cannot configure
     /// them.
     pub outside: BTreeSet<String>,
@@ -48,6 +50,8 @@ pub(crate) enum Action {
     Publish(Record),
     /// Tell these agents to reload their files.
     Reload(Vec<String>),
+    /// Delete these pods of the DaemonSet, which cannot be told to reload.
+    Restart(Vec<String>),
     /// Save the changed secrets, with the reason. The agents' files and arguments follow from them.
     Save(Box<ClusterSecrets>, String),
 }
@@ -71,6 +75,11 @@ impl fmt::Display for Action {
                 f,
                 "waiting for {} to load new certificates; files reach the pods within a minute or two",
                 agents.join(", ")
+            ),
+            Action::Restart(pods) => write!(
+                f,
+                "restarting {}, whose certificate has expired",
+                pods.join(", ")
             ),
             Action::Save(_, why) => f.write_str(why),
         }

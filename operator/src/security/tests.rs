@@ -186,6 +186,7 @@ impl World {
             Action::Nothing => return false,
             Action::Wait(what) => panic!("waits for {what}: {:?}", self.story),
             Action::Publish(_) => panic!("there is no federation"),
+            Action::Restart(_) => panic!("there is no DaemonSet"),
             Action::CreateTokens => {
                 self.tokens = true;
                 self.story.push("tokens".into());

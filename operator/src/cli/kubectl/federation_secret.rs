@@ -74,7 +74,7 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
             .await?;
     }
     let token = json!({
-        "Description": format!("Replication to datacenter {secondary}"),
+        "Description": format!("{} datacenter {secondary}", crate::security::REPLICATION_TOKEN),
         "Policies": [{"Name": policy_name(secondary)}],
     });
     export.replication_token = api.put_token(&token).await?;

@@ -10,16 +10,13 @@ use super::access::AclApi;
 use super::federation_secret::datacenter_name;
 use super::read::KubeContext;
 use crate::security::federation::Record;
+use crate::security::{AGENT_TOKEN, DNS_TOKEN, OPERATOR_TOKEN, REPLICATION_TOKEN};
 
 /// Serf's number for a member that is alive.
 const ALIVE: u64 = 1;
 
 /// How the descriptions of the tokens of a datacenter start. They end with its name.
-const TOKENS: [&str; 3] = [
-    "Replication to ",
-    "Operator of ConsulCluster ",
-    "Agents of this cluster ",
-];
+const TOKENS: [&str; 4] = [REPLICATION_TOKEN, OPERATOR_TOKEN, AGENT_TOKEN, DNS_TOKEN];
 
 /// Arguments of `remove-datacenter`.
 #[derive(Debug, ClapArgs)]

@@ -11,7 +11,7 @@ use kube::api::{DeleteParams, Preconditions};
 use super::access;
 use super::read::KubeContext;
 use crate::crd::ConsulCluster;
-use crate::driver::kube::agents::{Agents, Reach, Target};
+use crate::driver::kube::agents::{Agents, Reach, Target, transfer_path};
 use crate::names;
 use crate::observe::{Agent, Observed, Process, Running};
 use crate::plan::safety::{StopMode, may_stop};
@@ -219,8 +219,7 @@ impl Servers {
                     to.name, leader.name
                 )
             })?;
-            let id = agent_client::escape_path(&answers.node_id);
-            let path = format!("/v1/operator/raft/transfer-leader?id={id}");
+            let path = transfer_path(&answers.node_id);
             let target = self
                 .targets
                 .iter()

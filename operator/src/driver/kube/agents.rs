@@ -268,9 +268,20 @@ impl Agents {
 pub(super) const EXPIRED: &str =
     "its certificate has expired, and it is restarted as soon as there is a valid one";
 
+/// The request that makes the server with this node ID the leader.
+pub(crate) fn transfer_path(node_id: &str) -> String {
+    let id = agent_client::escape_path(node_id);
+    format!("/v1/operator/raft/transfer-leader?id={id}")
+}
+
+/// Whether a request failed for this reason because the agent's certificate has expired.
+pub(super) fn has_expired(reason: &str) -> bool {
+    reason.contains("certificate expired")
+}
+
 /// The reason for an agent's silence as the status shows it, with the remedy if the operator's credentials are wrong.
 fn silence(reason: &str) -> String {
-    if reason.contains("certificate expired") {
+    if has_expired(reason) {
         return EXPIRED.to_owned();
     }
     // The current time would change the status in every reconcile.

@@ -90,7 +90,9 @@ impl Kube {
         }
         let (message, requeue_after) = match next {
             Action::Nothing => (self.user_secrets.problem().or_else(|| self.refused()), None),
-            Action::Wait(_) | Action::Reload(_) => (Some(next.to_string()), Some(LATER)),
+            Action::Wait(_) | Action::Reload(_) | Action::Restart(_) => {
+                (Some(next.to_string()), Some(LATER))
+            }
             _ => (Some(next.to_string()), Some(SOON)),
         };
         let message = match (self.rebuild_message(), message) {

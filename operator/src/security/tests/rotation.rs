@@ -70,6 +70,20 @@ fn old_keys_and_certificates_are_rotated() {
 }
 
 #[test]
+fn node_agents_with_an_expired_certificate_restart_when_there_is_a_valid_one() {
+    let mut world = World::new("{tls: {certificateDays: 90}}", all(Stage::Full));
+    world.settle();
+    let pods = vec!["c-client-agent-x".to_owned()];
+    for (days, restarts) in [(0, true), (91, false)] {
+        let mut evidence = world.evidence();
+        (evidence.expired, evidence.now) = (pods.clone(), world.now + days * DAY);
+        let (cluster, secrets) = (&world.cluster, &world.secrets);
+        let next = decide_renewal(cluster, secrets, &world.user_secrets, &evidence);
+        assert_eq!(next == Action::Restart(pods.clone()), restarts, "{next}");
+    }
+}
+
+#[test]
 fn certificates_of_a_hibernated_cluster_are_replaced_without_its_agents() {
     let mut world = World::new("{tls: {certificateDays: 90}}", all(Stage::Full));
     world.settle();

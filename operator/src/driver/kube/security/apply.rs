@@ -2,6 +2,8 @@
 
 use http::Method;
 use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use kube::api::PropagationPolicy;
 use serde_json::json;
 
 use super::super::attempts::Attempts;
@@ -16,12 +18,12 @@ use crate::security::{self, Action, KeyOp};
 const POLICIES: [(&str, &str, &str); 2] = [
     (
         "consul-operator-agents",
-        "Agents of this cluster register themselves and their services' checks",
+        security::AGENT_TOKEN,
         "node_prefix \"\" { policy = \"write\" }\nservice_prefix \"\" { policy = \"read\" }",
     ),
     (
         security::DNS_POLICY,
-        "Agents of this cluster answer DNS",
+        security::DNS_TOKEN,
         "node_prefix \"\" { policy = \"read\" }\nservice_prefix \"\" { policy = \"read\" }\nquery_prefix \"\" { policy = \"read\" }",
     ),
 ];
@@ -79,6 +81,16 @@ impl Kube {
                     .await
                     .map(drop)
             }
+            Action::Restart(names) => {
+                for pod in self.daemon_pods().await? {
+                    let (name, uid) = (pod.name_any(), pod.metadata.uid.as_ref());
+                    if names.contains(&name) && pod.metadata.deletion_timestamp.is_none() {
+                        self.delete(Kind::Pod, &name, uid, PropagationPolicy::Background)
+                            .await?;
+                    }
+                }
+                Ok(())
+            }
             Action::Reload(agents) => {
                 self.check_leadership()?;
                 let mut targets = self.targets();
@@ -111,7 +123,7 @@ impl Kube {
         };
         let token = json!({
             "SecretID": secrets.tokens.management,
-            "Description": format!("Operator of ConsulCluster {}/{} in datacenter {}", self.namespace, self.name, self.desired.datacenter),
+            "Description": format!("{} {}/{} in datacenter {}", security::OPERATOR_TOKEN, self.namespace, self.name, self.desired.datacenter),
             "Policies": [{"Name": "global-management"}],
         });
         let (path, body) = ("/v1/acl/token", token.to_string());

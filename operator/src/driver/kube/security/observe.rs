@@ -11,7 +11,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use serde_json::Value;
 
-use super::super::agents::Target;
+use super::super::agents::{AgentError, Target, has_expired};
 use super::super::{Error, Kube, names, pod_status};
 use crate::crd::Stage;
 use crate::observe::{GossipStatus, Observed, tls_files};
@@ -104,22 +104,22 @@ impl Kube {
         let targets = self.daemons(&pods);
         let asked = targets.iter().map(|target| async {
             let path = "/v1/agent/self";
-            let said = self
-                .shared
-                .agents
-                .call(target, Method::GET, path, String::new(), None)
-                .await;
-            let own: Option<Value> = said.ok().and_then(|text| serde_json::from_str(&text).ok());
-            own.as_ref().map(tls_files)
+            let agents = &self.shared.agents;
+            let said = agents.call(target, Method::GET, path, String::new(), None);
+            let own: Option<Value> = serde_json::from_str(&said.await?).ok();
+            Ok::<_, AgentError>(own.as_ref().map(tls_files))
         });
         let found = futures::future::join_all(asked).await;
         for (target, digest) in targets.iter().zip(found) {
             match digest {
-                Some(digest) => {
+                Ok(Some(digest)) => {
                     let files = (false, digest);
                     evidence.files.insert(target.node.clone(), files);
                 }
-                None => evidence.unknown.push(target.pod.clone()),
+                Err(error) if has_expired(&error.reason) => {
+                    evidence.expired.push(target.pod.clone());
+                }
+                Ok(None) | Err(_) => evidence.unknown.push(target.pod.clone()),
             }
         }
         pods.iter()
