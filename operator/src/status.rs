@@ -243,6 +243,12 @@ fn has_data(state: &ClusterState<'_>) -> bool {
 
 /// Waiting for a server that a planned change has stopped or started is a part of that change, while there is a leader.
 fn continued(before: Option<Phase>, now: Phase, state: &ClusterState<'_>, step: &Step) -> Phase {
+    // A server with a retained volume is started as the first one is after its rotation.
+    if matches!(step, Step::StartAgain(_))
+        && matches!(before, Some(Phase::Running | Phase::Scaling))
+    {
+        return Phase::Scaling;
+    }
     let awaits_server = now == Phase::Healing
         && matches!(step, Step::Wait(_) | Step::Join { .. })
         && state.leader.is_some();

@@ -24,35 +24,46 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     let is_paused = state.desired.update_policy.pause_before == Some(PauseBefore::Updating);
     let is_due = |slot: &&Slot| {
         let leads = state.leader.is_some_and(|leader| leader.slot == *slot);
-        // No request reaches a lost address, so no quorum depends on that server.
-        let is_safe = addresses.lost.contains(&slot.name)
-            || (addresses.outdated.contains(&slot.name)
-                && may_stop(state, slot, StopMode::Stop).is_ok());
-        is_safe && outdated(state, slot) && !leads && !state.caught_up(slot)
+        let is_spared = may_stop(state, slot, StopMode::Stop).is_ok();
+        let is_behind = !state.caught_up(slot);
+        let is_due = match is_lost(state, slot) {
+            // Before any other server stops, because this one may only seem to be caught up.
+            true => is_behind || is_spared,
+            false => {
+                addresses.outdated.contains(&slot.name)
+                    && outdated(state, slot)
+                    && is_behind
+                    && is_spared
+            }
+        };
+        is_due && !leads
     };
-    let slot = state.desired.wanted().iter().find(is_due);
+    // Also those that a scale-down has yet to remove, because they still vote.
+    let slot = state.slots().iter().find(is_due);
     let slot = slot.or_else(|| unreachable(state))?;
     (!is_paused).then(|| Step::ReplaceServer {
         server: slot.name.clone(),
     })
 }
 
+/// No request reaches a lost address, so no quorum depends on that server. That holds for a waking cluster too, which
+/// takes no other change.
+fn is_lost(state: &ClusterState<'_>, slot: &Slot) -> bool {
+    state.observed.addresses.lost.contains(&slot.name) && state.server(slot).running().is_some()
+}
+
 /// A server with a lost address, the leader last, once another one has failed to catch up. Connections from before the
 /// loss keep such servers in their quorum, but one that has restarted cannot reach them, so none could ever be spared.
 fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
-    let is_lost = |slot: &Slot| state.observed.addresses.lost.contains(&slot.name);
     let is_cut_off = |slot: &Slot| {
         let running = state.server(slot).running();
         let had_time = running.is_some_and(|running| running.uptime() > SILENCE_MAX);
-        had_time && !is_lost(slot) && !state.caught_up(slot)
+        had_time && !is_lost(state, slot) && !state.caught_up(slot)
     };
-    let wanted = state.desired.wanted();
-    let lost = wanted
-        .iter()
-        .filter(|slot| is_lost(slot) && outdated(state, slot));
+    let lost = state.slots().iter().filter(|slot| is_lost(state, slot));
     let leads = |slot: &&Slot| state.leader.is_some_and(|leader| leader.slot == *slot);
     lost.min_by_key(leads)
-        .filter(|_| wanted.iter().any(is_cut_off))
+        .filter(|_| state.slots().iter().any(is_cut_off))
 }
 
 /// The wait that takes the place of a step which would start a server without its address.

@@ -75,7 +75,15 @@ pub(super) fn scale_down(state: &ClusterState<'_>) -> Option<Step> {
         });
     }
     if let Err(why) = may_stop(state, slot, StopMode::Leave) {
-        return Some(Step::Wait(Waiting::Unsafe(why)));
+        // Only the highest ordinal can be removed, so a lower one that does not start has to be repaired first.
+        let stuck = unwanted
+            .iter()
+            .filter(|other| *other != slot)
+            .find_map(|other| {
+                let (agent, error) = (other.name.clone(), state.stuck(other)?.to_owned());
+                Some(Step::Stalled(Stall::Stuck { agent, error }))
+            });
+        return Some(stuck.unwrap_or(Step::Wait(Waiting::Unsafe(why))));
     }
     if leader.slot == slot {
         return transfer_leadership(state, leader);

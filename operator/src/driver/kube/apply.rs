@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::PropagationPolicy;
 use uuid::Uuid;
 
-use super::agents::{EXPIRED, Target};
+use super::agents::{EXPIRED, Target, transfer_path};
 use super::objects::{self, Kind, replica_count};
 use super::{Error, Kube, names, observe, ownership, pod_status};
 use crate::crd::{BootstrapRecord, Phase};
@@ -88,11 +88,9 @@ impl Kube {
                 Method::PUT,
                 format!("/v1/agent/join/{}", escape(address)),
             ),
-            Step::TransferLeader { from, to: _, to_id } => (
-                from,
-                Method::PUT,
-                format!("/v1/operator/raft/transfer-leader?id={}", escape(to_id)),
-            ),
+            Step::TransferLeader { from, to: _, to_id } => {
+                (from, Method::PUT, transfer_path(to_id))
+            }
             Step::RemoveGhost {
                 server: _,
                 id,
@@ -290,15 +288,18 @@ impl Kube {
             .as_ref()
             .is_some_and(pod_status::has_bootstrap_template);
         let own = self.number(server)?;
-        // Then no drain can evict a server either.
-        let is_spent = self
-            .objects
-            .server_pods(&self.name)
-            .any(|(number, pod)| number != own && !pod_status::is_ready(pod));
-        if flagged || (leave && !is_spent) {
+        if flagged || (leave && !self.is_budget_spent(own)) {
             return self.replace(server).await;
         }
         self.recreate_pod(own).await
+    }
+
+    /// Whether the disruption budget refuses to evict this server: another one is not ready, or there are two. Then no
+    /// drain can evict one either.
+    fn is_budget_spent(&self, own: usize) -> bool {
+        let pods = self.objects.server_pods(&self.name);
+        let others: Vec<_> = pods.filter(|(number, _)| *number != own).collect();
+        others.len() == 1 || others.iter().any(|(_, pod)| !pod_status::is_ready(pod))
     }
 
     /// Replaces the pod with one of the latest template.
@@ -321,38 +322,12 @@ impl Kube {
             .silences
             .get(server)
             .is_some_and(|why| why == EXPIRED);
-        if has_expired {
-            self.restart_expired_daemons().await?;
-        }
         // The budget would wait for pods that only become ready when they can reach this one.
-        let mut pods = self.objects.server_pods(&self.name);
-        let is_unreachable = (has_expired || self.objects.balancers.has_lost(number, pod))
-            && pods.any(|(_, other)| !pod_status::is_ready(other));
+        let is_unreachable = self.is_budget_spent(number)
+            && (has_expired || self.objects.balancers.has_lost(number, pod));
         // The disruption budget does not allow the eviction of a pod that is not ready.
         let down = pod_status::agent_address(pod).is_none() || !pod_status::is_ready(pod);
         self.remove_pod(pod, down || is_unreachable).await
-    }
-
-    /// Deletes the pods of the DaemonSet whose certificate has expired. Theirs is as old as that of the servers.
-    async fn restart_expired_daemons(&self) -> Result<(), Error> {
-        let pods = self.daemon_pods().await?;
-        let targets = self.daemons(&pods);
-        let (_, silences) = self
-            .shared
-            .agents
-            .ask_all_with_silences(&targets, None)
-            .await;
-        for target in &targets {
-            let has_expired = silences.get(&target.node).is_some_and(|why| why == EXPIRED);
-            let pod = pods
-                .iter()
-                .find(|pod| pod.metadata.name.as_ref() == Some(&target.pod));
-            if let Some(pod) = pod.filter(|pod| has_expired && stays(pod)) {
-                let (uid, policy) = (pod.metadata.uid.as_ref(), PropagationPolicy::Background);
-                self.delete(Kind::Pod, &target.pod, uid, policy).await?;
-            }
-        }
-        Ok(())
     }
 
     /// Deletes the StatefulSet and its pods, because no cluster was formed. Volumes remain.

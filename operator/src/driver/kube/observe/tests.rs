@@ -360,6 +360,34 @@ fn agents_that_do_not_start_name_their_pod_and_get_a_changed_configuration() {
     }
 }
 
+/// The node controller changes nothing in a pod that was not ready. It evicts it, and nobody ends it.
+#[test]
+fn a_crashing_server_is_lost_when_nobody_ends_its_pod() {
+    for (deleted, phase, is_lost) in [
+        ("2026-11-23T11:59:00Z", "Running", true),
+        ("2026-11-23T11:59:55Z", "Running", false),
+        ("2026-11-23T11:59:00Z", "Failed", false),
+    ] {
+        let mut pod = pod(0, json!({"waiting": {"reason": "CrashLoopBackOff"}}));
+        pod.metadata.namespace = Some("prod".into());
+        pod.metadata.deletion_timestamp = Some(Time(deleted.parse().unwrap()));
+        pod.spec.as_mut().unwrap().node_name = Some("node-2".into());
+        pod.status.as_mut().unwrap().phase = Some(phase.into());
+        let snapshot = KubeObjects {
+            servers: Some(set(3, json!(["agent"]))),
+            pods: vec![pod],
+            ..KubeObjects::default()
+        };
+        let observed = observe(&done(), &snapshot);
+        let lost = &observed.servers["demo-server-0"].running().unwrap().lost;
+        assert_eq!(
+            lost.contains("node-2"),
+            is_lost,
+            "{deleted} {phase}: {lost}"
+        );
+    }
+}
+
 #[test]
 fn an_unscheduled_pod_is_a_problem_after_a_while() {
     let unscheduled = |since: &str| {
