@@ -154,7 +154,7 @@ ifndef SEED
 	$(CARGO) build $(PROGRAMS) $(CHECKED)
 	ROUNDS=$(ROUNDS) $(CARGO) test --workspace --locked $(CHECKED) --test chaos
 	ROUNDS=$(LONG_ROUNDS) FAULT_SECONDS=60 $(CARGO) test --workspace --locked $(CHECKED) --test chaos
-	SEEDS=$(SEEDS) $(CARGO) test --locked -p operator --test kube -- --include-ignored simulation a_fault_in_any_request
+	SEEDS=$(SEEDS) $(CARGO) test --locked --profile soak -p operator --test kube -- --include-ignored simulation a_fault_in_any_request
 	$(MAKE) --no-print-directory old-bugs
 endif
 

@@ -21,6 +21,21 @@ impl Fake {
         self.depose();
     }
 
+    /// Nobody reaches the agent at its address until it restarts.
+    pub(crate) fn lose_address(&mut self, name: &str) {
+        let run = self.nodes.get_mut(name).and_then(|node| node.run.as_mut());
+        if run.is_some_and(|run| !std::mem::replace(&mut run.lost, true)) {
+            let runs = self.nodes.values_mut().filter_map(|node| node.run.as_mut());
+            runs.for_each(|run| run.late = false);
+        }
+    }
+
+    /// Whether an agent runs with a lost address.
+    pub(crate) fn has_lost_address(&self) -> bool {
+        let mut runs = self.nodes.values().filter_map(|node| node.run.as_ref());
+        runs.any(|run| run.lost)
+    }
+
     /// Answers of the agent.
     pub(crate) fn ask(&self, name: &str) -> Option<Answers> {
         let node = self.nodes.get(name)?;

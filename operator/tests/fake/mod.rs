@@ -32,6 +32,10 @@ struct Run {
     stop: Option<bool>,
     /// Never responds.
     deaf: bool,
+    /// Advertises an address at which nobody reaches it.
+    lost: bool,
+    /// Started after another server had lost its address, so it has no connection to that one.
+    late: bool,
 }
 
 /// A `raft/` folder. Its `id` is unique.
@@ -87,6 +91,8 @@ pub(crate) struct Fake {
     pub(crate) steps: Vec<Step>,
     /// Whether a leader without a quorum still says that it leads, as real ones do.
     pub(crate) has_stale_leaders: bool,
+    /// Whether connections to a server go on when it loses its address.
+    pub(crate) connections_last: bool,
     /// Check of another image, as the operator observes it.
     pub(crate) image_check: Option<ImageCheck>,
     nodes: BTreeMap<String, Node>,
@@ -105,6 +111,7 @@ impl Fake {
             strangers: 0,
             steps: Vec::new(),
             has_stale_leaders: false,
+            connections_last: false,
             image_check: None,
             nodes,
             clusters,
@@ -197,6 +204,8 @@ impl Fake {
             age: START_TICKS,
             stop: None,
             deaf: false,
+            lost: false,
+            late: true,
         };
         (node.run, node.server, node.ran) = (Some(run), true, true);
         self.form(name);
@@ -252,9 +261,21 @@ impl Fake {
             .is_some_and(|run| run.age >= START_TICKS && !run.deaf)
     }
 
+    /// Whether the server cannot reach a majority because of lost addresses.
+    pub(crate) fn is_cut_off(&self, name: &str) -> bool {
+        let runs = || self.nodes.values().filter_map(|node| node.run.as_ref());
+        let is_majority = runs().filter(|run| run.lost).count() > runs().count() / 2;
+        let own = self.nodes.get(name).and_then(|node| node.run.as_ref());
+        own.is_some_and(|own| match self.connections_last {
+            true => is_majority && own.late && !own.lost,
+            false => own.lost,
+        })
+    }
+
     /// Whether the member takes part in Raft: it runs with its original folder.
     fn takes_part(&self, member: &Member) -> bool {
         self.answers(&member.name)
+            && !self.is_cut_off(&member.name)
             && self
                 .folder(&member.name)
                 .is_some_and(|f| f.id == member.folder)
@@ -531,6 +552,8 @@ impl Fake {
             age: 0,
             stop: None,
             deaf: false,
+            lost: false,
+            late: true,
         });
         if launch.server && node.folder.is_none() {
             self.folders += 1;
@@ -603,7 +626,10 @@ impl Fake {
 
     /// Checks the safety rules against the true state.
     fn stop(&mut self, name: &str, leave: bool) {
-        for cluster in self.clusters.values() {
+        let run = self.nodes.get(name).and_then(|node| node.run.as_ref());
+        // Only its restart gives the cluster its quorum back.
+        let is_lost = run.is_some_and(|run| run.lost);
+        for cluster in self.clusters.values().filter(|_| !is_lost) {
             let voters: Vec<_> = cluster.config.iter().filter(|m| m.voter).collect();
             let Some(own) = voters
                 .iter()

@@ -66,6 +66,7 @@ impl World {
         let agents = self.list("pods").filter(|pod| !has_job(pod));
         let pods: Vec<_> = agents.map(name).collect();
         pods.iter().for_each(|pod| self.turn_pod(pod));
+        self.turn_balancers();
         self.turn_jobs();
         let (ready, desired) = self.node_agents;
         let key = ("daemonsets".to_owned(), "demo-client-agent".to_owned());
@@ -208,12 +209,15 @@ impl World {
         } else if self.agents.is_corrupt(pod) || (!runs && self.start_refusal(&object).is_some()) {
             restarts = 5;
             waiting("CrashLoopBackOff")
+        } else if !runs && self.lacks_address(&object) {
+            waiting("ContainerCreating")
         } else {
             if !runs {
                 let flag = self.may_form(&object);
                 self.agents
                     .launch(pod, pod.starts_with("demo-server-"), flag);
                 self.start_with_config(pod);
+                self.advertise(pod, &object);
             }
             json!({"running": {"startedAt": "2026-01-01T00:00:00Z"}})
         };
@@ -321,7 +325,10 @@ impl World {
             return false;
         }
         let pod = name(pod);
-        let answers = self.agents.ask(&pod);
+        let answers = self
+            .agents
+            .ask(&pod)
+            .filter(|_| !self.agents.is_cut_off(&pod));
         answers.is_some_and(|answers| {
             answers
                 .peers

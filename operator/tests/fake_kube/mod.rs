@@ -3,6 +3,7 @@
 //! connects to it over HTTP, and a test can interrupt any request.
 
 mod api;
+mod balancers;
 mod config;
 mod consul;
 mod controllers;
@@ -112,6 +113,8 @@ pub(crate) struct World {
     pub(crate) consul: consul::ConsulObjects,
     /// Configuration files that each agent has read, by the UID of its pod.
     configs: BTreeMap<String, Value>,
+    /// The address that each server with a load balancer was started with.
+    advertised: BTreeMap<String, Value>,
     /// Number of created objects, for UIDs.
     made: u64,
     version: u64,
@@ -177,6 +180,7 @@ impl FakeKube {
             protection: security::Protection::default(),
             consul: consul::ConsulObjects::default(),
             configs: BTreeMap::new(),
+            advertised: BTreeMap::new(),
             made: 0,
             version: 0,
         };

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::World;
 use super::api::{Answer, Call, ok, refuse};
+use super::controllers::name;
 
 /// State of the agents.
 #[derive(Clone, Default)]
@@ -36,6 +37,14 @@ impl World {
     pub(super) fn listens(&self, pod: &str) -> Option<bool> {
         self.get("pods", pod)?;
         Some(self.has_argument(pod, "/tls-"))
+    }
+
+    /// The certificates that the pods have loaded expire.
+    pub(crate) fn expire_certificates(&mut self) {
+        let pods = self
+            .list("pods")
+            .filter(|pod| self.has_argument(&name(pod), "/tls-"));
+        self.expired = pods.map(|pod| pod["metadata"]["uid"].to_string()).collect();
     }
 
     /// Whether no security change is in progress.
@@ -162,17 +171,20 @@ impl World {
         let secrets = secrets.map(|key| self.secret("demo-security", key));
         let secrets: Vec<_> = secrets.into_iter().flatten().collect();
         for ((plural, name), object) in &self.objects {
-            if plural == "secrets" {
-                continue;
-            }
-            let text = object.to_string();
-            for secret in &secrets {
-                let shown = serde_json::to_string(secret).unwrap();
-                assert!(
-                    !text.contains(shown.trim_matches('"')),
-                    "{plural}/{name} shows a secret"
-                );
-            }
+            let is_shown = |secret: &String| plural != "secrets" && contains(object, secret);
+            assert!(
+                !secrets.iter().any(is_shown),
+                "{plural}/{name} shows a secret"
+            );
         }
+    }
+}
+
+fn contains(value: &Value, secret: &str) -> bool {
+    match value {
+        Value::String(text) => text.contains(secret),
+        Value::Array(all) => all.iter().any(|one| contains(one, secret)),
+        Value::Object(all) => all.values().any(|one| contains(one, secret)),
+        _ => false,
     }
 }

@@ -101,8 +101,7 @@ async fn the_first_kill_for_memory_is_a_warning_and_in_the_status() {
 async fn agents_with_an_expired_certificate_are_restarted_one_server_at_a_time() {
     let platform = settled(json!({"servers": 3, "clients": 1})).await;
     let uid = |pod: &Value| pod["metadata"]["uid"].to_string();
-    let all = platform.world().list("pods").map(uid).collect();
-    platform.world().expired = all;
+    platform.world().expire_certificates();
     let operator = platform.operator();
     for _ in 0..40 {
         platform.round(&operator).await;

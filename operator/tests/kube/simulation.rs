@@ -1,6 +1,6 @@
 //! The operator against a Kubernetes in memory, with random faults from a seed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::fake_kube::{CUTS, Cut, FakeKube, Looked, PLACE, STALE_TURNS_MAX, TYPO};
@@ -57,10 +57,13 @@ enum Fault {
     CallCut(Cut),
     /// `spec.hibernate` is set or removed. Not one of [`FAULTS`]: see [`Run::hibernations`].
     Hibernated,
-    /// Not in [`FAULTS`] either, like the next two: see [`Run::races`].
+    /// Not in [`FAULTS`] either, like the next five: see [`Run::races`].
     Typo,
     OperatorAway,
     ScaledDown,
+    AddressesLost,
+    TlsEnabled,
+    CertificatesExpired,
     StaleLook,
     OperatorReplaced,
     SecondOperator,
@@ -94,10 +97,12 @@ struct Run {
     /// Decides when the cluster hibernates and wakes. Numbers of its own, so that the seeds that
     /// once failed still lead to the same faults. None for those seeds.
     hibernations: Option<Random>,
-    /// The same for a late kubelet, mistakes in the spec and an operator that is away.
+    /// The same for a late kubelet, mistakes in the spec, lost addresses and an operator that is away.
     races: Option<Random>,
     /// Whether the agents' file may have been written without a check, because it was deleted or nothing was formed.
     is_unchecked: bool,
+    /// Whether pods are about to go that the next reconcile still sees.
+    is_scaled_by_hand: bool,
     operators: [Worker; 2],
     /// Whether two operators take turns.
     rivals: bool,
@@ -120,10 +125,17 @@ impl Run {
             world.kubelet_delay = random.pick(&[0, 2, 8]);
             world.retry_join = random.below(3) > 0;
             world.agents.has_stale_leaders = random.below(2) > 0;
+            world.agents.connections_last = random.below(2) > 0;
+            if random.below(3) == 0 {
+                world.change("externalAccess", json!({"type": "LoadBalancer"}));
+            } else if random.below(4) == 0 {
+                world.change("tls", json!({"mode": "Disabled"}));
+            }
         }
         Run {
             races,
             is_unchecked: false,
+            is_scaled_by_hand: false,
             operators: [platform.operator(), platform.operator()],
             platform,
             random,
@@ -140,10 +152,11 @@ impl Run {
     async fn round(&mut self) -> Looked {
         let first = if self.rivals { self.random.below(2) } else { 0 };
         let (one, other) = (&self.operators[first], &self.operators[1 - first]);
-        let is_fresh = self.platform.world().sees_all();
+        let is_fresh =
+            self.platform.world().sees_all() & !std::mem::take(&mut self.is_scaled_by_hand);
         let looked = self.platform.round_beside(one, other).await;
         self.check_config();
-        if is_fresh && looked == Looked::Step(Step::Steady) {
+        if is_fresh && self.is_ready(&looked) {
             self.check_reached();
         }
         self.looks += 1;
@@ -155,6 +168,12 @@ impl Run {
             self.operators[first] = self.platform.operator();
         }
         looked
+    }
+
+    /// The planner is also steady between the stages of a change of security.
+    fn is_ready(&self, looked: &Looked) -> bool {
+        *looked == Looked::Step(Step::Steady)
+            && self.platform.world().condition("Ready").starts_with("True")
     }
 
     /// A mistake in the spec does not reach the agents' file.
@@ -184,6 +203,9 @@ impl Run {
         };
         assert!(pods.iter().all(has_image), "Ready with another image");
         assert!(spec["config"][TYPO].is_null(), "Ready with a typo");
+        let has_tls = |pod: &&serde_json::Value| pod["spec"].to_string().contains("tls-full");
+        let wants_tls = spec["tls"]["mode"] != "Disabled";
+        assert!(!wants_tls || pods.iter().all(has_tls), "Ready without TLS");
     }
 
     /// Sometimes what only the seeds with [`Run::races`] do.
@@ -191,13 +213,25 @@ impl Run {
         let Some(random) = &mut self.races else {
             return;
         };
-        let (fault, turns) = match random.below(6) {
+        let has_tls = self.platform.world().cluster()["spec"]["tls"]["mode"] != "Disabled";
+        let is_formed = self
+            .platform
+            .world()
+            .condition("Bootstrapped")
+            .starts_with("True");
+        let (fault, count) = match random.below(8) {
             0 => (Fault::Typo, 0),
             1 => (Fault::OperatorAway, random.below(40)),
             2 | 3 if self.servers > 1 => (Fault::ScaledDown, 0),
+            4 => (Fault::AddressesLost, random.pick(&[1, 2, 7])),
+            5 | 6 if !has_tls => (Fault::TlsEnabled, 0),
+            // No certificate is as short-lived as a bootstrap.
+            5 if is_formed => (Fault::CertificatesExpired, 0),
             _ => return,
         };
         match fault {
+            Fault::TlsEnabled => self.change("tls", json!({"mode": "Generated"})),
+            Fault::CertificatesExpired => self.platform.world().expire_certificates(),
             Fault::Typo => {
                 self.change("config", json!({TYPO: "DEBUG"}));
                 self.is_unchecked |= self
@@ -211,9 +245,16 @@ impl Run {
                 self.servers -= 2;
                 self.change("servers", json!(self.servers));
             }
-            _ => (0..turns).for_each(|_| self.platform.world().turn()),
+            Fault::AddressesLost => {
+                let mut world = self.platform.world();
+                let pods = (0..count).map(|number| format!("demo-server-{number}"));
+                if pods.filter(|pod| world.delete_balancer(pod)).count() == 0 {
+                    return;
+                }
+            }
+            _ => (0..count).for_each(|_| self.platform.world().turn()),
         }
-        self.story.push(format!("{fault:?} {turns}"));
+        self.story.push(format!("{fault:?} {count}"));
         *self.faults.entry(fault).or_default() += 1;
     }
 
@@ -291,7 +332,13 @@ impl Run {
             Fault::ScaledByHand | Fault::SetEdited | Fault::ObjectDeleted => {
                 return self.meddle(fault);
             }
-            Fault::Hibernated | Fault::Typo | Fault::OperatorAway | Fault::ScaledDown => {
+            Fault::Hibernated
+            | Fault::Typo
+            | Fault::OperatorAway
+            | Fault::ScaledDown
+            | Fault::AddressesLost
+            | Fault::TlsEnabled
+            | Fault::CertificatesExpired => {
                 return false;
             }
         }
@@ -353,6 +400,7 @@ impl Run {
         if world.get("statefulsets", "demo-server").is_none() {
             return false;
         }
+        self.is_scaled_by_hand |= fault == Fault::ScaledByHand;
         let set = world.edit("statefulsets", "demo-server");
         match fault {
             Fault::ScaledByHand => set["spec"]["replicas"] = json!(replicas),
@@ -365,6 +413,9 @@ impl Run {
     fn person(&mut self) {
         let mut world = self.platform.world();
         let text = world.condition("Stalled");
+        if !text.starts_with("True") {
+            return;
+        }
         if text.contains("correct spec.config")
             && !world.cluster()["spec"]["config"][TYPO].is_null()
         {
@@ -411,9 +462,9 @@ impl Run {
         for round in 0..600 {
             looked = self.round().await;
             match looked {
-                Looked::Step(Step::Steady) => break,
+                _ if self.is_ready(&looked) => break,
                 // After a while, because some problems heal without an administrator.
-                Looked::Step(Step::Stalled(_)) if round % 20 == 19 => self.person(),
+                _ if round % 20 == 19 => self.person(),
                 _ => {}
             }
         }
@@ -431,6 +482,10 @@ impl Run {
         let majority = u32::try_from(self.servers / 2 + 1).unwrap();
         assert_eq!(world.agents.min_quorum(), majority, "autopilot's bound");
         assert!(world.agents.lost().is_empty(), "acknowledged and lost");
+        assert!(
+            !world.agents.has_lost_address(),
+            "Ready with a lost address"
+        );
         assert!(world.get("configmaps", "demo-bootstrap-permit").is_none());
         assert!(world.condition("Ready").starts_with("True"));
         let images = world
@@ -485,8 +540,9 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
     )
 }
 
-/// Seeds that once failed.
+/// Seeds that once failed, without [`Run::races`] and with them.
 const FOUND: [u64; 6] = [374, 549, 1059, 1204, 1625, 1820];
+const FOUND_WITH_RACES: [u64; 5] = [62, 79, 205, 378, 831];
 
 #[test]
 fn safety_rules_hold_under_random_faults() {
@@ -501,7 +557,9 @@ fn safety_rules_hold_under_random_faults() {
     );
     let mut faults: BTreeMap<Fault, usize> = BTreeMap::new();
     let (mut looks, mut writes) = (0, 0);
-    for seed in FOUND.into_iter().chain(first..first + seeds) {
+    let found = FOUND.into_iter().chain(FOUND_WITH_RACES);
+    let all: BTreeSet<u64> = found.chain(first..first + seeds).collect();
+    for &seed in &all {
         let Ok(run) = catch_unwind(|| simulate(seed, false)) else {
             broken.push(seed);
             continue;
@@ -522,7 +580,7 @@ fn safety_rules_hold_under_random_faults() {
     );
     println!(
         "{} runs, {looks} looks, {writes} writes, no rule broken; faults: {}",
-        FOUND.len() as u64 + seeds,
+        all.len(),
         kinds.join(", ")
     );
     assert!(
