@@ -5,13 +5,13 @@ use super::reconfigure::{SILENCE_MAX, outdated};
 use super::safety::{StopMode, may_stop};
 use super::{Slot, Step, Waiting};
 use crate::crd::PauseBefore;
-use crate::observe::Observed;
+use crate::observe::{BootstrapState, Observed};
 
 /// Replaces a server that the others cannot reach at its address, and that would get another one. It
 /// responds to the operator and never catches up, so the rolling update would wait for it for ever.
 pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     let addresses = &state.observed.addresses;
-    if addresses.missing.is_some() || state.flagged().is_some() {
+    if addresses.missing.is_some() {
         return None;
     }
     let is_down = |slot: &Slot| {
@@ -20,6 +20,15 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     };
     if state.slots().iter().any(is_down) {
         return None;
+    }
+    if let Some(first) = state.flagged().filter(|slot| is_lost(state, slot)) {
+        // No other server can catch up with it, so it cannot leave. Its data says that the cluster is formed.
+        let server = first.name.clone();
+        let is_recorded = matches!(state.observed.bootstrap, BootstrapState::Done(_));
+        return is_recorded.then_some(Step::RestartFirstWithoutBootstrap {
+            server,
+            leave: false,
+        });
     }
     let is_paused = state.desired.update_policy.pause_before == Some(PauseBefore::Updating);
     let is_due = |slot: &&Slot| {
@@ -31,6 +40,7 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
             true => is_behind || is_spared,
             false => {
                 addresses.outdated.contains(&slot.name)
+                    && state.flagged().is_none()
                     && outdated(state, slot)
                     && is_behind
                     && is_spared

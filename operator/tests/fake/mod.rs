@@ -265,11 +265,16 @@ impl Fake {
     pub(crate) fn is_cut_off(&self, name: &str) -> bool {
         let runs = || self.nodes.values().filter_map(|node| node.run.as_ref());
         let is_majority = runs().filter(|run| run.lost).count() > runs().count() / 2;
+        let is_only_voter = self.clusters.values().any(|cluster| {
+            let voters = cluster.config.iter().filter(|m| m.voter);
+            voters.map(|m| m.name.as_str()).eq([name])
+        });
         let own = self.nodes.get(name).and_then(|node| node.run.as_ref());
-        own.is_some_and(|own| match self.connections_last {
-            true => is_majority && own.late && !own.lost,
-            false => own.lost,
-        })
+        own.filter(|_| !is_only_voter)
+            .is_some_and(|own| match self.connections_last {
+                true => is_majority && own.late && !own.lost,
+                false => own.lost,
+            })
     }
 
     /// Whether the member takes part in Raft: it runs with its original folder.

@@ -542,7 +542,7 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
 
 /// Seeds that once failed, without [`Run::races`] and with them.
 const FOUND: [u64; 6] = [374, 549, 1059, 1204, 1625, 1820];
-const FOUND_WITH_RACES: [u64; 5] = [62, 79, 205, 378, 831];
+const FOUND_WITH_RACES: [u64; 5] = [62, 378, 634, 831, 1475];
 
 #[test]
 fn safety_rules_hold_under_random_faults() {

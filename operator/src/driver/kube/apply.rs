@@ -323,8 +323,7 @@ impl Kube {
             .get(server)
             .is_some_and(|why| why == EXPIRED);
         // The budget would wait for pods that only become ready when they can reach this one.
-        let is_unreachable = self.is_budget_spent(number)
-            && (has_expired || self.objects.balancers.has_lost(number, pod));
+        let is_unreachable = has_expired || self.objects.balancers.has_lost(number, pod);
         // The disruption budget does not allow the eviction of a pod that is not ready.
         let down = pod_status::agent_address(pod).is_none() || !pod_status::is_ready(pod);
         self.remove_pod(pod, down || is_unreachable).await

@@ -18,7 +18,7 @@ use super::steady_check::Versions;
 use super::volumes::{self, RefusedGrowth, VolumeSizes};
 use super::{Error, Kube, names, ownership, pod_status};
 use crate::backup::once;
-use crate::observe::{BootstrapState, Observed};
+use crate::observe::{Agent, BootstrapState, Observed};
 use crate::plan::{ClusterState, Step};
 use crate::problem::Problem;
 use crate::security;
@@ -34,8 +34,8 @@ pub struct SupportState {
     recorded: bool,
     /// Resource versions of the cluster's Secrets.
     secrets: Versions,
-    /// Whether every wanted server is a caught-up voter, so that recovery orders are no longer
-    /// needed.
+    /// Whether every wanted server is a caught-up voter and all others respond, so that recovery orders are no
+    /// longer needed.
     whole: bool,
     /// Whether the agents of the DaemonSet may have another image: all servers have it, or there is
     /// no DaemonSet.
@@ -73,7 +73,9 @@ impl Kube {
     pub fn support_state(&self, observed: &Observed, step: &Step) -> SupportState {
         let state = ClusterState::new(&self.desired, observed);
         let wanted = self.desired.wanted();
-        let whole = wanted.iter().all(|slot| state.caught_up(slot));
+        let is_silent = |agent: &Agent| agent.running().is_some() && agent.answers.is_none();
+        let whole = wanted.iter().all(|slot| state.caught_up(slot))
+            && !observed.servers.values().any(is_silent);
         SupportState {
             generation: self.cluster.metadata.generation,
             evictable: evictable(
