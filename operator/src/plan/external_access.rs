@@ -16,7 +16,8 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     }
     let is_down = |slot: &Slot| {
         let agent = state.server(slot);
-        agent.running().is_some() && (agent.answers.is_none() || state.stopping(agent, slot))
+        let starts = agent.answers.is_none() && agent.stuck().is_none();
+        agent.running().is_some() && (starts || state.stopping(agent, slot))
     };
     if state.slots().iter().any(is_down) {
         return None;
@@ -59,7 +60,7 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
 /// No request reaches a lost address, so no quorum depends on that server. That holds for a waking cluster too, which
 /// takes no other change.
 fn is_lost(state: &ClusterState<'_>, slot: &Slot) -> bool {
-    state.observed.addresses.lost.contains(&slot.name) && state.server(slot).running().is_some()
+    state.observed.addresses.lost.contains(&slot.name) && state.server(slot).answers.is_some()
 }
 
 /// A server with a lost address, the leader last, once another one has failed to catch up. Connections from before the
@@ -68,7 +69,7 @@ fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     let is_cut_off = |slot: &Slot| {
         let running = state.server(slot).running();
         let had_time = running.is_some_and(|running| running.uptime() > SILENCE_MAX);
-        had_time && !is_lost(state, slot) && !state.caught_up(slot)
+        had_time && state.stuck(slot).is_none() && !is_lost(state, slot) && !state.caught_up(slot)
     };
     let lost = state.slots().iter().filter(|slot| is_lost(state, slot));
     let leads = |slot: &&Slot| state.leader.is_some_and(|leader| leader.slot == *slot);

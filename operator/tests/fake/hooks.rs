@@ -234,6 +234,10 @@ impl Fake {
         let id = own.cluster.unwrap();
         let cluster = &self.clusters[&id];
         let voters: Vec<_> = cluster.config.iter().filter(|m| m.voter).collect();
+        // A restart before the first new entry follows the order again, which changes nothing.
+        if voters.iter().map(|m| m.folder).eq([own.id]) {
+            return true;
+        }
         let left: Vec<_> = voters.iter().filter(|m| self.full(m, 0)).collect();
         assert!(
             left.len() <= voters.len() / 2,

@@ -648,7 +648,9 @@ impl Fake {
                     - self
                         .folder(&m.name)
                         .map_or(0, |f| f.log.min(cluster.committed));
-                self.takes_part(m) && lag <= self.desired.update_policy.max_lag()
+                // A leave has to be committed, so it fails if the other one is the only one left and is cut off.
+                let is_last = leave && voters.len() == 2 && self.is_cut_off(&m.name);
+                (self.takes_part(m) || is_last) && lag <= self.desired.update_policy.max_lag()
             };
             let others = voters
                 .iter()

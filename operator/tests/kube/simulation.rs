@@ -355,6 +355,12 @@ impl Run {
         if world.get("pods", pod).is_none() {
             return false;
         }
+        // With a late kubelet, disks are about to go that still count.
+        let is_deleted =
+            |claim: &serde_json::Value| !claim["metadata"]["deletionTimestamp"].is_null();
+        let is_settled =
+            self.races.is_none() || !world.list("persistentvolumeclaims").any(is_deleted);
+        let is_spared = is_settled && world.agents.spares(pod);
         match fault {
             Fault::ContainerKilled => world.agents.kill(pod),
             Fault::PodDeleted => world.terminate(pod, false),
@@ -367,10 +373,10 @@ impl Run {
             }
             Fault::Drained => return world.drain(pod),
             // Disks that the quorum needs are not deleted here.
-            Fault::VolumeLost if world.agents.spares(pod) => world.delete_with_volume(pod),
-            Fault::StrangersData if world.agents.spares(pod) => world.agents.stranger(pod),
-            Fault::DataCorrupt if world.agents.spares(pod) => world.agents.corrupt(pod),
-            Fault::QuorumLost => {
+            Fault::VolumeLost if is_spared => world.delete_with_volume(pod),
+            Fault::StrangersData if is_spared => world.agents.stranger(pod),
+            Fault::DataCorrupt if is_spared => world.agents.corrupt(pod),
+            Fault::QuorumLost if is_settled => {
                 let Some((_, lost)) = world.agents.lose_quorum() else {
                     return false;
                 };
@@ -542,7 +548,7 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
 
 /// Seeds that once failed, without [`Run::races`] and with them.
 const FOUND: [u64; 6] = [374, 549, 1059, 1204, 1625, 1820];
-const FOUND_WITH_RACES: [u64; 5] = [62, 378, 634, 831, 1475];
+const FOUND_WITH_RACES: [u64; 6] = [62, 378, 634, 831, 1706, 1790];
 
 #[test]
 fn safety_rules_hold_under_random_faults() {

@@ -44,9 +44,9 @@ impl Kube {
                 CheckResult::Absent => ImageCheckState::Due,
                 CheckResult::Open => ImageCheckState::Running,
                 CheckResult::Refused(why) if image == wanted => ImageCheckState::Refused(why),
-                // A setting of a newer release, perhaps. The image changes first.
+                // A setting of a newer release, perhaps. The image changes first, unless it is what fails.
                 CheckResult::Refused(_) => {
-                    is_held = true;
+                    is_held |= self.is_running(&image);
                     continue;
                 }
                 CheckResult::Understands(_) => continue,
@@ -81,6 +81,14 @@ impl Kube {
             former.spec.extra_args = args;
         }
         Ok((former.spec != self.cluster.spec).then_some(former))
+    }
+
+    fn is_running(&self, image: &str) -> bool {
+        let mut pods = self.objects.pods.iter();
+        pods.any(|pod| {
+            pod_status::agent_address(pod).is_some()
+                && pod_status::agent_image(pod.spec.as_ref()) == Some(image)
+        })
     }
 
     /// The image of the template, then the others that agents run well with.

@@ -16,6 +16,7 @@ use super::agents::AgentCredentials;
 use super::{Error, Kube, names, pod_status};
 use crate::crd::{ConsulCluster, ConsulClusterStatus, Stage};
 use crate::observe::Observed;
+use crate::plan::ClusterState;
 use crate::security::{
     self, Action, ClusterSecrets, Data, Stages, agent_files, certificate_name, decide,
 };
@@ -117,6 +118,9 @@ impl Kube {
         &mut self,
         observed: &Observed,
     ) -> Result<SecurityOutcome, Error> {
+        if ClusterState::new(&self.desired, observed).leader.is_none() {
+            return self.renew_due_certificates(observed).await;
+        }
         let spec = &self.cluster.spec;
         let secrets = self.secrets.as_ref();
         match secrets.is_some_and(|secrets| security::next(spec, secrets.stages).is_none()) {
