@@ -11,7 +11,6 @@ fn env_without_operator() -> TestEnv {
             ..Default::default()
         },
     )
-    .without_security()
 }
 
 #[test]

@@ -22,8 +22,7 @@ fn the_chart_installs_upgrades_and_uninstalls() {
             no_operator: true,
             ..Default::default()
         },
-    )
-    .without_security();
+    );
     let follow = |heading: &str| {
         let commands = block("docs/start/installation.md", heading);
         run(

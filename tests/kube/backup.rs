@@ -27,7 +27,7 @@ pub(crate) fn claim_destination() -> Value {
 
 #[test]
 fn a_snapshot_on_a_claim_restores_its_cluster_and_starts_a_new_one() {
-    let env = TestEnv::new("saved").without_security();
+    let env = TestEnv::new("saved");
     env.apply("c", json!({"servers": 1}));
     env.wait_ready("c");
     put(&env, "c-server-0", "before");
@@ -78,10 +78,10 @@ fn a_snapshot_on_a_claim_restores_its_cluster_and_starts_a_new_one() {
 #[test]
 #[ignore = "make test-all"]
 fn jobs_have_the_settings_of_the_spec_and_complete_beside_an_injected_sidecar() {
-    let env = TestEnv::new("injected").without_security();
+    let env = TestEnv::new("injected");
     let pods = webhook::inject(&env, |_| {
         // It runs until its pod is deleted.
-        let sidecar = webhook::container("proxy", &["monitor", "-http-addr=c:8500"]);
+        let sidecar = webhook::container("proxy", &["-dev"]);
         json!([{"op": "add", "path": "/spec/containers/0", "value": sidecar}])
     });
     let jobs = json!({
@@ -119,7 +119,7 @@ fn jobs_have_the_settings_of_the_spec_and_complete_beside_an_injected_sidecar() 
 #[test]
 #[ignore = "make test-all"]
 fn a_quota_that_refuses_the_job_of_restore_from_is_reported() {
-    let env = TestEnv::new("restore-quota").without_security();
+    let env = TestEnv::new("restore-quota");
     env.apply("c", json!({"servers": 1}));
     env.claim("keep");
     env.wait_ready("c");
@@ -172,7 +172,7 @@ fn secret(env: &TestEnv, name: &str, key: &str) {
 fn a_snapshot_on_s3_starts_a_new_cluster() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     std::fs::create_dir(folder.path().join("keep")).expect("a folder");
-    let env = TestEnv::new("bucket").without_security();
+    let env = TestEnv::new("bucket");
     let address = own_address(&env);
     let endpoint = s3::serve(folder.path(), &format!("{address}:0"));
     secret(&env, "keys", SECRET);
@@ -221,7 +221,7 @@ fn a_snapshot_on_s3_starts_a_new_cluster() {
 #[test]
 #[ignore = "make test-all"]
 fn a_schedule_takes_snapshots_and_deletes_old_ones() {
-    let env = TestEnv::new("nightly").without_security();
+    let env = TestEnv::new("nightly");
     env.apply("c", json!({"servers": 1}));
     env.claim("keep");
     let spec = json!({"cluster": "c", "schedule": "* * * * *", "destination": claim_destination(), "retention": {"count": 1}});
@@ -255,7 +255,7 @@ fn a_schedule_takes_snapshots_and_deletes_old_ones() {
 
 #[test]
 fn invalid_schedules_snapshots_and_changes_are_rejected() {
-    let env = TestEnv::new("refused").without_security();
+    let env = TestEnv::new("refused");
     let spec =
         json!({"cluster": "c", "schedule": "61 * * * *", "destination": claim_destination()});
     env.make(

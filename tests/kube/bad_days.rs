@@ -12,10 +12,20 @@ use crate::backup::{claim_destination, has, put};
 
 /// The first fenced block under a heading of a page.
 pub(crate) fn block(page: &str, heading: &str) -> String {
+    nth_block(page, heading, 0)
+}
+
+/// A fenced block under a heading of a page, counted from 0.
+pub(crate) fn nth_block(page: &str, heading: &str, number: usize) -> String {
     let text = std::fs::read_to_string(source_path(page)).expect("a page");
     let (_, section) = text.split_once(&format!("# {heading}\n")).expect(heading);
-    let fenced = section.split("```").nth(1).expect("a block");
+    let fenced = section.split("```").nth(2 * number + 1).expect("a block");
     fenced.split_once('\n').expect("lines").1.to_owned()
+}
+
+/// Applies a manifest in the test's namespace.
+pub(crate) fn apply(env: &TestEnv, manifest: &str) {
+    run(env, &format!("kubectl apply -f - <<'EOF'\n{manifest}EOF"));
 }
 
 /// Runs commands in the test's namespace, and returns their output.
@@ -87,7 +97,7 @@ fn create_again(env: &TestEnv, kind: Resource, name: &str) {
 #[test]
 #[ignore = "make test-all"]
 fn snapshots_and_restores_that_are_created_again_do_not_run_again() {
-    let env = TestEnv::new("again").without_security();
+    let env = TestEnv::new("again");
     env.apply("c", json!({"servers": 1}));
     env.claim("keep");
     assert_eq!(
@@ -131,7 +141,7 @@ fn snapshots_and_restores_that_are_created_again_do_not_run_again() {
 #[test]
 #[ignore = "make test-all"]
 fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
-    let env = TestEnv::new("refused-pods").without_security();
+    let env = TestEnv::new("refused-pods");
     env.apply("c", json!({"servers": 1}));
     env.wait_ready("c");
     let before = env.server_uids("c");
@@ -158,7 +168,7 @@ fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
 #[test]
 #[ignore = "make test-all"]
 fn a_claim_with_a_misspelt_class_is_named_and_retention_follows_the_spec() {
-    let env = TestEnv::new("misspelt").without_security();
+    let env = TestEnv::new("misspelt");
     env.apply(
         "c",
         json!({"servers": 1, "storage": {"storageClassName": "standart"}}),
@@ -168,7 +178,8 @@ fn a_claim_with_a_misspelt_class_is_named_and_retention_follows_the_spec() {
         "Degraded"
     );
     run(&env, "kubectl delete consulcluster c --cascade=foreground");
-    let spec = |retention: &str| json!({"servers": 1, "gossip": {}, "storage": {"retain": {"whenDeleted": retention}}});
+    let spec =
+        |retention: &str| json!({"servers": 1, "storage": {"retain": {"whenDeleted": retention}}});
     env.apply("c", spec("Delete"));
     let status = wait_reason(&env, Resource::CLUSTERS, "c", "ForeignObject")["status"].to_string();
     let remedy = format!(
@@ -217,7 +228,7 @@ fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
         exclusive: true,
         ..Default::default()
     };
-    let env = TestEnv::with("dead-node", &options).without_security();
+    let env = TestEnv::with("dead-node", &options);
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);
@@ -277,7 +288,7 @@ fn two_dead_nodes_of_three_are_named_and_the_survivor_recovers() {
         exclusive: true,
         ..Default::default()
     };
-    let env = TestEnv::with("dead-nodes", &options).without_security();
+    let env = TestEnv::with("dead-nodes", &options);
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);

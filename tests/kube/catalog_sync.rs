@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use tests::{Kube, Options, Resource, TestEnv};
 
-use crate::secure::{secret_value, with_security};
+use crate::secure::secret_value;
 
 const SYNCS: Resource = Resource::new("apis/consulcluster.dev/v1alpha1", "consulcatalogsyncs");
 const SLICES: Resource = Resource::new("apis/discovery.k8s.io/v1", "endpointslices");
@@ -26,7 +26,7 @@ fn env_without_operator(name: &str) -> TestEnv {
         no_operator: true,
         ..Default::default()
     };
-    TestEnv::with(name, &options).without_security()
+    TestEnv::with(name, &options)
 }
 
 fn trusting(env: &TestEnv) -> Vec<String> {
@@ -37,24 +37,19 @@ fn trusting(env: &TestEnv) -> Vec<String> {
     vec!["--set".to_owned(), values]
 }
 
-/// The first server of the cluster `c`, with the management token if it has one.
+/// The first server of the cluster `c`.
 struct Consul<'a> {
     env: &'a TestEnv,
-    token: Option<String>,
 }
 
 impl<'a> Consul<'a> {
     fn of(env: &'a TestEnv) -> Self {
-        let is_secure = env.wait_ready("c")["spec"]["acl"]["enabled"] == true;
-        let token = is_secure.then(|| secret_value(env, "c-security", "token").expect("a token"));
-        Self { env, token }
+        env.wait_ready("c");
+        Self { env }
     }
 
     fn path(&self, path: &str) -> String {
-        match &self.token {
-            Some(token) => Kube::secure_path(&self.env.namespace, "c-server-0", path, token),
-            None => Kube::agent_path(&self.env.namespace, "c-server-0", path),
-        }
+        Kube::agent_path(&self.env.namespace, "c-server-0", path)
     }
 
     fn get(&self, path: &str) -> Result<Value, String> {
@@ -192,7 +187,7 @@ fn wait_field(env: &TestEnv, path: &str, pointer: &str, wanted: Value) {
 fn services_and_the_catalog_follow_each_other_until_the_sync_is_turned_off() {
     let env = trusted_env("sync");
     let namespace = &env.namespace;
-    let mut spec = with_security(json!({"servers": 1}));
+    let mut spec = json!({"servers": 1});
     spec["catalogSync"] = json!({"toConsul": {}, "toKubernetes": {"serviceType": "ClusterIP"}});
     env.apply("c", spec.clone());
     apply_service(&env, "web", json!({}));
@@ -288,7 +283,7 @@ fn services_and_the_catalog_follow_each_other_until_the_sync_is_turned_off() {
 fn two_syncs_share_a_cluster_that_runs_elsewhere() {
     let env = trusted_env("sync-external");
     let namespace = &env.namespace;
-    env.apply("c", with_security(json!({"servers": 1})));
+    env.apply("c", json!({"servers": 1}));
     apply_service(&env, "web", json!({}));
     apply_slice(&env, "web", &[("10.1.0.1", true)]);
     let consul = Consul::of(&env);
@@ -308,7 +303,10 @@ fn two_syncs_share_a_cluster_that_runs_elsewhere() {
     store("0d3f3a52-0000-4000-8000-000000000000");
     wait_reason(&env, "east", "TokenRefused");
     // As `--from-file` stores it.
-    store(&format!("{}\n", consul.token.as_deref().expect("a token")));
+    store(&format!(
+        "{}\n",
+        secret_value(&env, "c-security", "token").expect("a token")
+    ));
     wait_reason(&env, "east", "Synced");
 
     // Its type changes in place, and a change by hand is reverted.

@@ -272,8 +272,7 @@ fn every_manifest_is_valid() {
             no_operator: true,
             ..Default::default()
         },
-    )
-    .without_security();
+    );
     let folder = tempfile::tempdir().expect("a temporary folder");
     write_schemas(&env.kube, folder.path());
     let mut checked: Vec<(String, String)> = VARIANTS

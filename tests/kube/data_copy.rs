@@ -4,13 +4,13 @@
 use serde_json::{Value, json};
 use tests::{Kube, TestEnv};
 
-use crate::secure::{get_with_token, secret_value, with_security};
+use crate::secure::{get_with_token, secret_value};
 
 #[test]
 #[ignore = "make test-all"]
 fn a_new_cluster_starts_with_the_data_of_another_one() {
-    let env = TestEnv::new("data-copy").without_security();
-    env.apply("old", with_security(json!({"servers": 1})));
+    let env = TestEnv::new("data-copy");
+    env.apply("old", json!({"servers": 1}));
     env.wait_ready("old");
     let token = secret_value(&env, "old-security", "token").expect("a token");
     let put = |pod: &str, path: &str, body: Value| {
@@ -30,7 +30,7 @@ fn a_new_cluster_starts_with_the_data_of_another_one() {
         "caSecret": "old-security",
         "tlsServerName": "server.dc1.consul",
     });
-    let mut spec = with_security(json!({"servers": 1, "bootstrap": {"from": from}}));
+    let mut spec = json!({"servers": 1, "bootstrap": {"from": from}});
     env.apply("new", spec.clone());
     let copied = env.wait_ready("new")["status"]["copied"].take();
     assert_eq!(copied["phase"], "Completed", "{copied:#}");

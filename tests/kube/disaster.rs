@@ -1,16 +1,12 @@
-//! The data outlives its cluster and its operator. All clusters have gossip encryption, TLS and ACLs.
+//! The data outlives its cluster and its operator.
 
 use serde_json::{Value, json};
 use tests::{Kube, Options, Resource, TestEnv, kubectl, source_path, wait_for};
 
-use crate::bad_days::{block, run, wait_reason};
-use crate::secure::{consul_objects, get_with_token, make_object, secret_value, with_security};
+use crate::bad_days::{apply, block, run, wait_reason};
+use crate::secure::{consul_objects, get_with_token, make_object, secret_value};
 
 const BACKUP: &str = "docs/operate/backup.md";
-
-fn apply(env: &TestEnv, manifest: &str) {
-    run(env, &format!("kubectl apply -f - <<'EOF'\n{manifest}EOF"));
-}
 
 fn token(env: &TestEnv, cluster: &str, key: &str) -> String {
     secret_value(env, &format!("{cluster}-security"), key).expect("a token")
@@ -30,8 +26,8 @@ fn wait_status(env: &TestEnv, schedule: &str, pointer: &str) -> Value {
 #[test]
 #[ignore = "make test-all"]
 fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
-    let env = TestEnv::new("disaster").without_security();
-    env.apply("three-servers", with_security(json!({"servers": 3})));
+    let env = TestEnv::new("disaster");
+    env.apply("three-servers", json!({"servers": 3}));
     env.claim("backups");
     env.wait_ready("three-servers");
     let lost = token(&env, "three-servers", "token");
@@ -60,7 +56,7 @@ fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
     let nightly = Resource::SCHEDULES.one(&env.namespace, "nightly");
     env.kube.patch(&nightly, &yearly).expect("another time");
 
-    env.apply("three-servers", with_security(json!({"servers": 1})));
+    env.apply("three-servers", json!({"servers": 1}));
     env.wait_ready("three-servers");
     let order = ["TakeSnapshot", "RemoveServer"].map(str::to_owned);
     env.assert_events_in_order("three-servers", &order);
@@ -97,8 +93,8 @@ fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
 #[test]
 #[ignore = "make test-all"]
 fn a_restore_test_of_a_missing_file_fails() {
-    let env = TestEnv::new("untested").without_security();
-    env.apply("c", with_security(json!({"servers": 1})));
+    let env = TestEnv::new("untested");
+    env.apply("c", json!({"servers": 1}));
     env.claim("keep");
     let destination = json!({"pvc": {"claimName": "keep"}});
     let spec = json!({"cluster": "c", "schedule": "0 0 1 1 *", "destination": destination, "restoreTest": {}});
@@ -169,8 +165,8 @@ fn deleting_the_crds_deletes_nothing_in_consul() {
             .into(),
         ..Options::default()
     };
-    let env = TestEnv::with("no-crds", &options).without_security();
-    env.apply("c", with_security(json!({"servers": 1})));
+    let env = TestEnv::with("no-crds", &options);
+    env.apply("c", json!({"servers": 1}));
     env.wait_ready("c");
     let intention = json!({"Sources": [{"Name": "web", "Action": "allow"}]});
     let objects = [

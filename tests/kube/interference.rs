@@ -5,7 +5,7 @@ use tests::{Invariants, Kube, Options, Resource, TestEnv, kubectl, source_path, 
 
 use crate::backup::{has, put};
 use crate::bad_days::{block, run, wait_reason};
-use crate::secure::{get_with_token, secret_value, wait_until_secured, with_security};
+use crate::secure::{get_with_token, secret_value, wait_until_secured};
 
 fn wait_status_with(env: &TestEnv, part: &str) -> String {
     wait_for(&format!("the status contains {part:?}"), || {
@@ -20,6 +20,7 @@ fn wait_status_with(env: &TestEnv, part: &str) -> String {
 #[test]
 #[ignore = "make test-all"]
 fn a_secondary_datacenter_becomes_ready_with_and_without_token_replication() {
+    // Clusters that are joined through `spec.config` alone share no keys.
     let env = TestEnv::new("secondary").without_security();
     env.apply(
         "primary",
@@ -44,8 +45,8 @@ fn a_secondary_datacenter_becomes_ready_with_and_without_token_replication() {
 #[test]
 #[ignore = "make test-all"]
 fn an_older_copy_of_the_secret_is_reported_with_a_remedy_that_works() {
-    let env = TestEnv::new("older-secret").without_security();
-    env.apply("c", with_security(json!({"servers": 1})));
+    let env = TestEnv::new("older-secret");
+    env.apply("c", json!({"servers": 1}));
     env.wait_ready("c");
     let folder = tempfile::tempdir().expect("a temporary folder");
     let in_folder =
@@ -80,20 +81,18 @@ fn an_older_copy_of_the_secret_is_reported_with_a_remedy_that_works() {
 #[test]
 #[ignore = "make test-all"]
 fn a_limit_range_and_an_out_of_memory_kill_stop_a_rolling_change_at_one_server() {
-    let env = TestEnv::new("memory").without_security();
+    let env = TestEnv::new("memory");
     let spec = |limit: &str| json!({"servers": 3, "resources": {"limits": {"memory": limit}}, "podMetadata": {"labels": {"limit": limit}}});
     env.apply("c", spec("512Mi"));
     env.wait_ready("c");
     // More than fits into the lower limit.
     for number in 0..40 {
         let path = Kube::agent_path(&env.namespace, "c-server-0", &format!("/v1/kv/{number}"));
-        assert_eq!(
-            env.kube
-                .raw("PUT", &path, &vec![number; 500_000])
-                .expect("an answer")
-                .status,
-            200
-        );
+        wait_for("a large value is written", || {
+            let reply = env.kube.raw("PUT", &path, &vec![number; 500_000]);
+            let reply = reply.map_err(|e| e.to_string())?;
+            (reply.status == 200).then_some(()).ok_or(reply.text())
+        });
     }
     let limits = json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "most"},
@@ -113,12 +112,15 @@ fn a_limit_range_and_an_out_of_memory_kill_stop_a_rolling_change_at_one_server()
         env.apply("c", spec("512Mi"));
         env.wait_ready("c");
     }
+    let events = env.events("c");
+    let is_told = events.iter().any(|(reason, _)| reason == "OutOfMemory");
+    assert!(is_told, "{events:#?}");
 }
 
 #[test]
 #[ignore = "make test-all"]
 fn a_spec_that_changes_during_the_bootstrap_gives_one_cluster() {
-    let env = TestEnv::new("edited").without_security();
+    let env = TestEnv::new("edited");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");
     env.apply("c", json!({"servers": 3}));
     env.wait_phase("c", "Expanding");
@@ -135,7 +137,7 @@ fn a_spec_that_changes_during_the_bootstrap_gives_one_cluster() {
 #[test]
 #[ignore = "make test-all"]
 fn a_second_operator_is_reported() {
-    let env = TestEnv::new("twice").without_security();
+    let env = TestEnv::new("twice");
     let _second = env.start_operator(&[]);
     env.apply("c", json!({"servers": 3}));
     wait_for("the Event", || {
@@ -152,8 +154,8 @@ fn the_data_survives_every_kind_of_deletion() {
         exclusive: true,
         ..Default::default()
     };
-    let env = TestEnv::with("deleted", &options).without_security();
-    let spec = json!({"servers": 3, "gossip": {}});
+    let env = TestEnv::with("deleted", &options);
+    let spec = json!({"servers": 3});
     env.apply("c", spec.clone());
     let id: Value = env.wait_ready("c")["status"]["clusterID"].clone();
     put(&env, "c-server-0", "before");

@@ -6,12 +6,20 @@ use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 use tests::{AddressBlock, Process, Resource, TestEnv, image, kubectl, source_path, wait_for};
 
+/// The environment of a command that reads from a server.
+fn access() -> Value {
+    json!([
+        {"name": "CONSUL_CACERT", "value": ""},
+        {"name": "CONSUL_HTTP_SSL_VERIFY", "value": "false"},
+        {"name": "CONSUL_HTTP_TOKEN", "valueFrom": {"secretKeyRef": {"name": "c-security", "key": "token"}}},
+    ])
+}
+
 /// A container that reads the log of the server beside it. It fails until the server answers. Numbers, `false` and empty
 /// texts are there because the API server stores them in another form.
 fn log_reader() -> Value {
     json!({
-        "name": "log", "image": image("agent"), "args": ["monitor"],
-        "env": [{"name": "CONSUL_HTTP_TOKEN", "value": ""}],
+        "name": "log", "image": image("agent"), "args": ["monitor", "-http-addr=https://127.0.0.1:8501"], "env": access(),
         "resources": {"limits": {"memory": 134_217_728}},
         "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
         "volumeMounts": [{"name": "shared", "mountPath": "/shared", "readOnly": false}],
@@ -44,7 +52,8 @@ fn use_dns_in_pod(env: &TestEnv, address: &str) {
             "dnsConfig": {"nameservers": [address]},
             "securityContext": {"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}},
             "containers": [{
-                "name": "agent", "image": image("agent"), "args": ["members", "-http-addr=consul.service.consul:8500"],
+                "name": "agent", "image": image("agent"), "args": ["members", "-http-addr=https://consul.service.consul:8501"],
+                "env": access(),
                 "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
             }],
         },
@@ -99,7 +108,7 @@ fn change_cpu_request(env: &TestEnv, mut spec: Value) {
 
 #[test]
 fn services_policies_and_sidecars_follow_the_spec() {
-    let env = TestEnv::new("options").without_security();
+    let env = TestEnv::new("options");
     let service = |name: &str| Resource::SERVICES.one(&env.namespace, name);
     let policy = Resource::NETWORK_POLICIES.one(&env.namespace, "c-server");
     let mut spec = json!({
@@ -117,7 +126,7 @@ fn services_policies_and_sidecars_follow_the_spec() {
     assert!(open["spec"]["ports"][0]["nodePort"].is_i64(), "{open:#}");
     assert_eq!(open["metadata"]["annotations"]["example.com/a"], "");
     let ports = open_ports(&env.kube.get(&policy).expect("the policy"));
-    for port in [8300, 8301, 8302, 8500, 8600] {
+    for port in [8300, 8301, 8302, 8501, 8600] {
         assert!(ports.contains(&port), "no rule for {port}: {ports:?}");
     }
 
@@ -181,7 +190,7 @@ fn services_policies_and_sidecars_follow_the_spec() {
 #[ignore = "make test-all"]
 fn coredns_with_the_documented_configuration_resolves_services() {
     crate::require_bare_provider();
-    let env = TestEnv::new("coredns").without_security();
+    let env = TestEnv::new("coredns");
     env.apply("c", json!({"servers": 1, "dns": {}}));
     env.wait_ready("c");
     let service = Resource::SERVICES.one(&env.namespace, "c-dns");

@@ -98,7 +98,7 @@ impl<'a> Plugin<'a> {
 
 #[test]
 fn the_plugin_shows_status_bootstrap_log_logs_and_a_report() {
-    let env = TestEnv::new("plugin-shows").without_security();
+    let env = TestEnv::new("plugin-shows");
     let plugin = Plugin::in_env(&env);
     plugin.assert_fails_with(&["status"], "there is no ConsulCluster in namespace");
     let config = json!({"acl": {"tokens": {"default": TOKEN}}});
@@ -149,7 +149,7 @@ fn the_plugin_shows_status_bootstrap_log_logs_and_a_report() {
 fn the_remedies_of_the_status_work_as_printed() {
     let env = TestEnv::new("plugin-remedies");
     let plugin = Plugin::in_env(&env);
-    env.apply("c", crate::secure::with_security(json!({"servers": 3})));
+    env.apply("c", json!({"servers": 3}));
     let before = env.wait_ready("c");
     let agent = |verb: &str| {
         let namespace = &env.namespace;

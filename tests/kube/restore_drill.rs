@@ -5,6 +5,9 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tests::{Kube, KubeLoad, Resource, TestEnv, wait_for};
 
+use crate::backup::{has, put};
+use crate::bad_days::{nth_block, run};
+
 /// The volume of a claim: its node, and its directory there.
 fn volume(env: &TestEnv, claim: &str) -> (String, String) {
     wait_for(&format!("{claim} has a volume"), || -> Result<_, String> {
@@ -49,10 +52,16 @@ fn restore_volume(from: &TestEnv, to: &TestEnv, mut claim: Value) {
     spec.remove("volumeName");
     let claims = Resource::CLAIMS.list(&to.namespace);
     to.kube.create(&claims, &claim).expect("a claim");
-    let copy = ["cp", "-a", &format!("{source}/."), &volume(to, &name).1].map(str::to_owned);
+    copy_files(&node, &source, &volume(to, &name).1);
+}
+
+/// Replaces the files of a volume with those of another one on the same node.
+fn copy_files(node: &str, source: &str, target: &str) {
+    let script = r#"find "$1" -mindepth 1 -delete && cp -a "$0/." "$1""#;
+    let copy = ["sh", "-c", script, source, target].map(str::to_owned);
     // The nodes of kind are containers.
-    let on_node = ["docker", "exec", &node].map(str::to_owned);
-    let words = match std::path::Path::new(&source).exists() {
+    let on_node = ["docker", "exec", node].map(str::to_owned);
+    let words = match std::path::Path::new(source).exists() {
         true => copy.to_vec(),
         false => [on_node.as_slice(), &copy].concat(),
     };
@@ -91,7 +100,7 @@ fn confirm_clone(original: &TestEnv, drill: &TestEnv, mut spec: Value) -> Value 
 #[test]
 #[ignore = "make test-all"]
 fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
-    let original = TestEnv::new("original").without_security();
+    let original = TestEnv::new("original");
     original.apply("c", json!({"servers": 3}));
     let (whole, bare) = (original.beside("drill"), original.beside("bare"));
     let id = original.wait_ready("c")["status"]["clusterID"].clone();
@@ -109,7 +118,12 @@ fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
     plain["metadata"] = json!({"name": "data-c-server-0"});
     restore_volume(&original, &bare, plain);
     let load = KubeLoad::start(&original.kube, &original.namespace, "c", 3);
+    let secret = restored(&original, Resource::SECRETS, "c-security");
+    let secrets = Resource::SECRETS.list(&bare.namespace);
+    bare.kube.create(&secrets, &secret).expect("a Secret");
     for (kind, name) in [
+        (Resource::SECRETS, "c-security"),
+        (Resource::SECRETS, "c-server-secure"),
         (Resource::SERVICE_ACCOUNTS, "c"),
         (Resource::CONFIG_MAPS, "c-config"),
         (Resource::STATEFUL_SETS, "c-server"),
@@ -152,4 +166,41 @@ fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
     }
     load.wait_for_progress(5);
     load.check(&original.kube, "c-server-1");
+}
+
+/// The volume also has the gossip keyring of the other cluster.
+#[test]
+#[ignore = "make test-all"]
+fn the_data_of_another_cluster_is_set_aside_as_the_manual_says() {
+    const NAME: &str = "three-servers";
+    let env = TestEnv::new("aside");
+    env.apply(NAME, json!({"servers": 3}));
+    let id = env.wait_ready(NAME)["status"]["clusterID"].take();
+    put(&env, "three-servers-server-0", "own");
+    let (node, target) = volume(&env, "data-three-servers-server-2");
+    let selector = json!({"kubernetes.io/hostname": node});
+    env.apply("other", json!({"servers": 1, "nodeSelector": selector}));
+    env.wait_ready("other");
+    put(&env, "other-server-0", "foreign");
+    run(
+        &env,
+        "kubectl delete consulcluster other --cascade=foreground",
+    );
+    env.apply(NAME, json!({"servers": 3, "hibernate": true}));
+    wait_for("no server runs", || {
+        let left = env.servers(NAME).len();
+        (left == 0).then_some(()).ok_or(left)
+    });
+    copy_files(&node, &volume(&env, "data-other-server-0").1, &target);
+    env.apply(NAME, json!({"servers": 3}));
+    env.wait_condition(NAME, "Stalled", "True");
+    for number in 0..2 {
+        run(
+            &env,
+            &nth_block("docs/operate/recovery.md", "Set data aside", number),
+        );
+        assert_eq!(env.wait_ready(NAME)["status"]["clusterID"], id);
+    }
+    let server = "three-servers-server-2";
+    assert!(has(&env, server, "own") && !has(&env, server, "foreign"));
 }

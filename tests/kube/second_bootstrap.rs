@@ -4,13 +4,16 @@
 use serde_json::{Value, json};
 use tests::{Kube, KubeLoad, Resource, TestEnv, wait_for};
 
+/// The harness finds the token of a pod by its name.
+const ROGUE: &str = "c-server-rogue";
+
 /// Creates a pod like the first server's, on another volume. Its agent has no address to join, so it forms a cluster.
 fn start_rogue_pod(env: &TestEnv, template: &Value) -> Value {
     let mut pod = json!({
         "apiVersion": "v1", "kind": "Pod",
         // The index label matches its arguments. The StatefulSet's labels are missing, or its controller would delete
         // the pod.
-        "metadata": {"name": "rogue", "labels": {"apps.kubernetes.io/pod-index": "1"}},
+        "metadata": {"name": ROGUE, "labels": {"apps.kubernetes.io/pod-index": "1"}},
         "spec": template["spec"],
     });
     let spec = &mut pod["spec"];
@@ -52,7 +55,7 @@ fn value(env: &TestEnv, pod: &str, key: &str) -> Option<String> {
 #[test]
 #[ignore = "make test-all"]
 fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
-    let env = TestEnv::new("second").without_security();
+    let env = TestEnv::new("second");
     env.apply("c", json!({"servers": 1}));
     let before = env.wait_ready("c");
     let load = KubeLoad::start(&env.kube, &env.namespace, "c", 1);
@@ -62,7 +65,7 @@ fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
     let first = Resource::PODS.one(&env.namespace, "c-server-0");
     start_rogue_pod(&env, &env.kube.get(&first).expect("the first server"));
     wait_for("it leads a cluster of its own", || {
-        let path = Kube::agent_path(&env.namespace, "rogue", "/v1/kv/mine");
+        let path = Kube::agent_path(&env.namespace, ROGUE, "/v1/kv/mine");
         let reply = env.kube.raw("PUT", &path, b"rogue");
         let reply = reply.map_err(|e| e.to_string())?;
         (reply.status == 200).then_some(()).ok_or(reply.text())
@@ -76,10 +79,10 @@ fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
     };
     assert_ne!(
         cluster_id("c-server-0"),
-        cluster_id("rogue"),
+        cluster_id(ROGUE),
         "there are two clusters"
     );
-    let rogue = Resource::PODS.one(&env.namespace, "rogue");
+    let rogue = Resource::PODS.one(&env.namespace, ROGUE);
     env.kube.delete(&rogue).expect("deleted");
     wait_for("it is deleted", || match env.kube.get(&rogue) {
         Ok(_) => Err("it still exists".to_owned()),

@@ -12,14 +12,6 @@ use tests::{
     Kube, Resource, TestEnv, Writers, binary, kubectl, longest_gap, run_command, wait_for,
 };
 
-/// The spec with gossip encryption, TLS and ACLs.
-pub(crate) fn with_security(mut spec: Value) -> Value {
-    spec["gossip"] = json!({"enabled": true});
-    spec["tls"] = json!({"mode": "Generated"});
-    spec["acl"] = json!({"enabled": true});
-    spec
-}
-
 /// Reads a value of the cluster's security Secret.
 fn secret(env: &TestEnv, key: &str) -> String {
     find_secret(env, key).expect("a value")
@@ -200,16 +192,15 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
 /// A new cluster has security enabled, its clients and backups work, and keys are rotated without an interruption.
 #[test]
 fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
-    let env = TestEnv::new("secure").without_security();
-    env.apply("c", with_security(json!({"servers": 3, "clients": 1})));
+    let env = TestEnv::new("secure");
+    env.apply("c", json!({"servers": 3, "clients": 1}));
     env.wait_ready("c");
     wait_until_secured(&env);
     let token = secret(&env, "token");
 
     // There is no HTTP port, and requests without a token are denied.
-    let plain = env
-        .kube
-        .agent(&env.namespace, "c-server-0", "/v1/agent/version");
+    let pod = Resource::PODS.one(&env.namespace, "c-server-0");
+    let plain = env.kube.get(&format!("{pod}:8500/proxy/v1/agent/version"));
     assert!(plain.is_err(), "{plain:?}");
     let anonymous = get_with_token(&env, "c-server-0", "/v1/kv/x", "");
     assert!(
@@ -349,9 +340,11 @@ fn security_can_be_enabled_on_a_running_cluster() {
     env.kube.create(&list, &user_secret).expect("a Secret");
     start_unmanaged_client(&env, "vm-1");
     let writers = start_writers(&env, token);
-    let mut spec = with_security(json!({"servers": 3, "clients": 1}));
-    spec["acl"] = json!({"enabled": true, "tokenSecretRef": {"name": "mine"}});
-    env.apply("c", spec);
+    let acl = json!({"tokenSecretRef": {"name": "mine"}});
+    env.apply(
+        "c",
+        json!({"servers": 3, "clients": 1, "gossip": {"enabled": true}, "tls": {"mode": "Generated"}, "acl": acl}),
+    );
     // Security is not required while an agent may not have the keys.
     wait_for("the operator waits for the unmanaged agent", || {
         let status = env.get("c").map_err(|e| e.to_string())?["status"].take();
@@ -396,8 +389,8 @@ fn is_certified_in(env: &TestEnv, domain: &str) -> bool {
 #[test]
 #[ignore = "make test-all"]
 fn certificates_follow_the_cluster_domain_without_a_restart() {
-    let env = TestEnv::new("domain").without_security();
-    let mut spec = with_security(json!({"servers": 1}));
+    let env = TestEnv::new("domain");
+    let mut spec = json!({"servers": 1});
     env.apply("c", spec.clone());
     env.wait_ready("c");
     let before = env.server_uids("c");
@@ -414,7 +407,30 @@ fn certificates_follow_the_cluster_domain_without_a_restart() {
     assert_eq!(env.server_uids("c"), before);
 }
 
-fn authority(name: &str) -> rcgen::CertifiedIssuer<'static, rcgen::KeyPair> {
+type Authority = rcgen::CertifiedIssuer<'static, rcgen::KeyPair>;
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// Applies a Secret as cert-manager writes it, for the role `server` or `client`.
+fn store_certificate(env: &TestEnv, secret: &str, role: &str, ca: &Authority, valid: Duration) {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let names = [format!("{role}.dc1.consul"), "localhost".to_owned()];
+    let mut params = rcgen::CertificateParams::new(names).expect("DNS names");
+    params.extended_key_usages = vec![
+        rcgen::ExtendedKeyUsagePurpose::ServerAuth,
+        rcgen::ExtendedKeyUsagePurpose::ClientAuth,
+    ];
+    params.not_after = (SystemTime::now() + valid).into();
+    let certificate = params.signed_by(&key, ca).expect("a certificate");
+    let own = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": secret},
+        "stringData": {"ca.crt": ca.pem(), "tls.crt": certificate.pem(), "tls.key": key.serialize_pem()},
+    });
+    let path = Resource::SECRETS.one(&env.namespace, secret);
+    env.kube.apply(&path, &own).expect("a Secret");
+}
+
+fn authority(name: &str) -> Authority {
     let mut params = rcgen::CertificateParams::default();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     params
@@ -427,27 +443,11 @@ fn authority(name: &str) -> rcgen::CertifiedIssuer<'static, rcgen::KeyPair> {
 #[test]
 #[ignore = "make test-all"]
 fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
-    let env = TestEnv::new("own-ca").without_security();
+    let env = TestEnv::new("own-ca");
     let (first, second) = (authority("first"), authority("second"));
-    let key = rcgen::KeyPair::generate().expect("a key");
-    let names = ["server.dc1.consul", "localhost"].map(str::to_owned);
-    let mut params = rcgen::CertificateParams::new(names).expect("DNS names");
-    params.extended_key_usages = vec![
-        rcgen::ExtendedKeyUsagePurpose::ServerAuth,
-        rcgen::ExtendedKeyUsagePurpose::ClientAuth,
-    ];
-    let certificate = params.signed_by(&key, &first).expect("a certificate");
-    let own = json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "mine"},
-        "stringData": {"ca.crt": first.pem(), "tls.crt": certificate.pem(), "tls.key": key.serialize_pem()},
-    });
-    let list = Resource::SECRETS.list(&env.namespace);
-    env.kube.create(&list, &own).expect("a Secret");
+    store_certificate(&env, "mine", "server", &first, DAY);
     let tls = json!({"mode": "Secret", "secretRef": {"name": "mine"}});
-    env.apply(
-        "c",
-        json!({"servers": 1, "tls": tls, "gossip": {}, "acl": {}}),
-    );
+    env.apply("c", json!({"servers": 1, "tls": tls}));
     env.wait_ready("c");
     let before = env.server_uids("c");
 
@@ -475,29 +475,20 @@ fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
 /// A reload has to be requested over TLS, which the expired certificate prevents.
 #[test]
 #[ignore = "make test-all"]
-fn servers_whose_certificate_has_expired_get_a_new_one() {
+fn agents_whose_certificate_has_expired_get_a_new_one() {
     let env = TestEnv::new("expired");
     let ca = authority("ca");
-    let store = |valid_seconds: u64| {
-        let key = rcgen::KeyPair::generate().expect("a key");
-        let names = ["server.dc1.consul", "localhost"].map(str::to_owned);
-        let mut params = rcgen::CertificateParams::new(names).expect("DNS names");
-        params.extended_key_usages = vec![
-            rcgen::ExtendedKeyUsagePurpose::ServerAuth,
-            rcgen::ExtendedKeyUsagePurpose::ClientAuth,
-        ];
-        params.not_after = (SystemTime::now() + Duration::from_secs(valid_seconds)).into();
-        let certificate = params.signed_by(&key, &ca).expect("a certificate");
-        let own = json!({
-            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "mine"},
-            "stringData": {"ca.crt": ca.pem(), "tls.crt": certificate.pem(), "tls.key": key.serialize_pem()},
-        });
-        let path = Resource::SECRETS.one(&env.namespace, "mine");
-        env.kube.apply(&path, &own).expect("a Secret");
+    let store = |valid| {
+        for role in ["server", "client"] {
+            store_certificate(&env, role, role, &ca, valid);
+        }
     };
-    store(150);
-    let tls = json!({"mode": "Secret", "secretRef": {"name": "mine"}});
-    env.apply("c", json!({"servers": 3, "tls": tls}));
+    store(Duration::from_secs(150));
+    let tls = json!({"mode": "Secret", "secretRef": {"name": "server"}, "clientSecretRef": {"name": "client"}});
+    env.apply(
+        "c",
+        json!({"servers": 3, "clientDaemonSet": true, "tls": tls}),
+    );
     env.wait_ready("c");
     let before = env.server_uids("c");
     wait_for("the status names the cause", || {
@@ -507,6 +498,16 @@ fn servers_whose_certificate_has_expired_get_a_new_one() {
             .then_some(())
             .ok_or(status)
     });
-    store(86_400);
+    let node_agents = || {
+        let selector = "consulcluster.dev/role=client-agent";
+        let pods = env.kube.list(Resource::PODS, &env.namespace, selector);
+        let uid = |pod: &Value| pod["metadata"]["uid"].to_string();
+        pods.iter().map(uid).collect::<BTreeSet<_>>()
+    };
+    let expired = node_agents();
+    store(DAY);
     env.wait_replaced("c", &before);
+    wait_until_secured(&env);
+    let now = node_agents();
+    assert!(!now.is_empty() && now.is_disjoint(&expired), "{now:?}");
 }

@@ -14,7 +14,7 @@ fn a_sync_reaches_other_namespaces_only_when_the_chart_allows_it() {
         exclusive: true,
         ..Default::default()
     };
-    let env = TestEnv::with("sync-permissions", &options).without_security();
+    let env = TestEnv::with("sync-permissions", &options);
     let namespace = &env.namespace;
     let sync = json!({"toConsul": {"namespaces": ["*"]}, "toKubernetes": {"namespace": "default", "prefix": "synced-"}});
     env.apply("c", json!({"servers": 1, "catalogSync": sync}));

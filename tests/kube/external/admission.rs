@@ -8,7 +8,7 @@ fn check(cases: &[(Option<Value>, Value, &str)]) {
         no_operator: true,
         ..Options::default()
     };
-    let env = TestEnv::with("external-admission", &options).without_security();
+    let env = TestEnv::with("external-admission", &options);
     for (number, (before, spec, expected)) in cases.iter().enumerate() {
         let name = format!("c{number}");
         if let Some(before) = before {
@@ -94,9 +94,9 @@ fn a_federation_that_cannot_work_is_refused_with_a_remedy() {
         if let Some(secret) = secret {
             federation["secretName"] = json!(secret);
         }
-        let mut spec = crate::secure::with_security(json!({
+        let mut spec = json!({
             "datacenter": datacenter, "externalAccess": {"type": "HostPort"}, "federation": federation,
-        }));
+        });
         for (field, value) in more.as_object().into_iter().flatten() {
             spec[field] = value.clone();
         }

@@ -1,11 +1,12 @@
 //! Client agents with a host port and persistent data.
 
-use std::net::SocketAddr;
+use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{Http, Kube, Resource, TestEnv, wait_for};
+use tests::{Kube, Resource, TestEnv, binary, run_command, wait_for};
 
 use super::{allow_host_access, patch, plugin, ready_pod, text};
+use crate::secure::secret_value;
 
 /// Registers a service with the agent of a pod, replaces the pod, and returns the services of the new agent.
 fn services_after_replacement(env: &TestEnv, role: &str, service: &str) -> Value {
@@ -35,7 +36,7 @@ fn services_after_replacement(env: &TestEnv, role: &str, service: &str) -> Value
 #[test]
 #[ignore = "make test-all"]
 fn clients_with_persistent_data_keep_their_services_when_their_pods_are_replaced() {
-    let env = TestEnv::new("client-data").without_security();
+    let env = TestEnv::new("client-data");
     allow_host_access(&env);
     let directory = tempfile::tempdir().expect("a directory");
     // The nodes of the provider `bare` share their files.
@@ -75,14 +76,14 @@ fn clients_with_persistent_data_keep_their_services_when_their_pods_are_replaced
         assert_eq!(services[service]["Port"], 80, "{role}: {services}");
     }
     let node = ready_pod(&env, "client-agent")["status"]["hostIP"].take();
-    let node = Http {
-        address: SocketAddr::new(text(&node).parse().expect("an address"), 8500),
-    };
+    let token = secret_value(&env, "c-security", "token").expect("a token");
     for service in ["web", "db"] {
         wait_for(&format!("{service} is found through the host port"), || {
-            let reply = node.get(&format!("/v1/health/service/{service}?passing"));
-            let found = reply.map_err(|error| error.to_string())?.text();
-            found.contains(service).then_some(()).ok_or(found)
+            let mut command = Command::new(binary("agent"));
+            command.args(["catalog", "nodes", "-service", service, "-token", &token]);
+            command.env("CONSUL_HTTP_ADDR", format!("https://{}:8501", text(&node)));
+            let found = run_command(command.env("CONSUL_HTTP_SSL_VERIFY", "false"))?;
+            found.contains("c-client-").then_some(()).ok_or(found)
         });
     }
     env.wait_ready("c");

@@ -7,7 +7,7 @@ use tests::{TestEnv, kubectl, wait_for};
 
 use super::network::{BALANCERS, LoadBalancers};
 use super::{patch, plugin, put, text};
-use crate::secure::{get_with_token, secret_value, with_security};
+use crate::secure::{get_with_token, secret_value};
 
 const SERVER: &str = "c-server-0";
 
@@ -40,13 +40,13 @@ fn wait_reason(env: &TestEnv, reason: &str) {
 #[test]
 #[ignore = "make test-all"]
 fn two_clusters_federate_rotate_their_keys_and_outlive_each_other() {
-    let primary = TestEnv::new("primary").without_security();
+    let primary = TestEnv::new("primary");
     let secondary = primary.beside("secondary");
     let _balancers = [&primary, &secondary].map(LoadBalancers::start);
     let access = json!({"type": "LoadBalancer", "agents": false});
     let federation = json!({"primaryDatacenter": "dc1"});
     let spec = json!({"servers": 1, "externalAccess": access, "federation": federation});
-    primary.apply("c", with_security(spec));
+    primary.apply("c", spec);
     let federation = json!({"primaryDatacenter": "dc1", "secretName": "consul-federation"});
     let spec = json!({
         "servers": 3, "clients": 1, "datacenter": "dc2", "externalAccess": access, "federation": federation,
@@ -60,7 +60,7 @@ fn two_clusters_federate_rotate_their_keys_and_outlive_each_other() {
     file.write_all(exported.as_bytes()).expect("it is written");
     let path = file.path().to_str().expect("a text");
     kubectl(&["-n", &secondary.namespace, "apply", "-f", path]).expect("the Secret is created");
-    secondary.apply("c", with_security(spec));
+    secondary.apply("c", spec);
 
     secondary.wait_ready("c");
     for env in [&primary, &secondary] {

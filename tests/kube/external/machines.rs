@@ -7,7 +7,7 @@ use tests::{Kube, Process, Resource, TestEnv, Writers, binary, kubectl, wait_for
 
 use super::network::{BALANCERS, LoadBalancers, Machine};
 use super::{allow_host_access, forwarder, patch, plugin, put, ready_pod, text, wait_resolved};
-use crate::secure::{get_with_token, secret_value, with_security};
+use crate::secure::{get_with_token, secret_value};
 
 /// Starts an agent with the files of `join-config` and the service `db`. Checks that pods find that, that the machine
 /// finds a service of a pod, and that the agent's token may register nothing else.
@@ -112,14 +112,14 @@ fn wait_advertised(env: &TestEnv, token: &str, is_expected: impl Fn(&str) -> boo
 #[ignore = "make test-all"]
 fn a_machine_joins_through_host_ports() {
     let machine = Machine::start();
-    let env = TestEnv::new("host-ports").without_security();
+    let env = TestEnv::new("host-ports");
     allow_host_access(&env);
     let access = json!({"type": "HostPort", "certificateNames": ["consul.example", "10.0.0.1"]});
     let nodes = env.node_addresses();
     let servers = if nodes.len() >= 3 { 3 } else { 1 };
     let spec =
         json!({"servers": servers, "clientDaemonSet": true, "dns": {}, "externalAccess": access});
-    env.apply("c", with_security(spec));
+    env.apply("c", spec);
     env.wait_ready("c");
     let token = secret_value(&env, "c-security", "token").expect("a token");
     check_both_directions(&env, &machine, &token);
@@ -136,10 +136,10 @@ fn a_machine_joins_through_host_ports() {
 #[ignore = "make test-all"]
 fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
     let machine = Machine::start();
-    let env = TestEnv::new("balancers").without_security();
+    let env = TestEnv::new("balancers");
     allow_host_access(&env);
     let spec = json!({"servers": 3, "clientDaemonSet": true, "dns": {}});
-    env.apply("c", with_security(spec));
+    env.apply("c", spec);
     env.wait_ready("c");
     let token = secret_value(&env, "c-security", "token").expect("a token");
     let refusal = plugin(&env, &["join-config", "--node", "vm-1"]).expect_err("it is refused");
@@ -215,13 +215,13 @@ fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
 #[ignore = "make test-all"]
 fn a_load_balancer_carries_hundreds_of_connections_from_one_address() {
     let machine = Machine::start();
-    let env = TestEnv::new("one-address").without_security();
+    let env = TestEnv::new("one-address");
     let _balancers = LoadBalancers::start(&env);
     let access = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local"});
     // The connections of this test say nothing.
     let config = json!({"limits": {"rpc_handshake_timeout": "10m"}});
     let spec = json!({"servers": 1, "externalAccess": access, "config": config});
-    env.apply("c", with_security(spec));
+    env.apply("c", spec);
     env.wait_ready("c");
     let service = env
         .kube
