@@ -208,7 +208,9 @@ fn assemble(settings: &Settings, mut parts: Parts) -> Result<Value, String> {
 fn agent_cluster(xds: &XdsServer) -> Value {
     const OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
     let mut cluster = static_cluster(AGENT_CLUSTER, &xds.address, "1s");
-    let http2 = json!({"explicit_http_config": {"http2_protocol_options": {}}});
+    // Without pings, Envoy never notices a connection that has died silently, and misses new intentions.
+    let options = json!({"connection_keepalive": {"interval": "30s", "timeout": "20s"}});
+    let http2 = json!({"explicit_http_config": {"http2_protocol_options": options}});
     cluster["typed_extension_protocol_options"][OPTIONS] = typed(OPTIONS, http2);
     if let Some(pem) = &xds.ca_pem {
         let context = json!({
