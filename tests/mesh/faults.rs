@@ -93,6 +93,29 @@ fn the_ca_rotates_without_a_failed_request() {
 }
 
 #[test]
+fn a_failover_is_added_and_removed_without_a_failed_request() {
+    if !unless_consul("switches before the new clusters are warm") {
+        return;
+    }
+    let mut mesh = Mesh::new();
+    let agent = mesh.start_server();
+    let [_api, web] = services(&mesh, &agent, &agent);
+    let wait_for_clusters = |count: u64| {
+        wait_until("the clusters have changed", || {
+            web.envoy.stat("^cluster_manager.active_clusters") == count
+        });
+    };
+    let before = web.envoy.stat("^cluster_manager.active_clusters");
+    under_traffic(&web.port(9000), || {
+        let failover = json!({"*": {"Service": "backup"}});
+        agent.entry(json!({"Kind": "service-resolver", "Name": "api", "Failover": failover}));
+        wait_for_clusters(before + 2);
+        agent.delete_entry("service-resolver", "api");
+        wait_for_clusters(before);
+    });
+}
+
+#[test]
 fn the_leader_is_killed_without_a_failed_request() {
     let mut mesh = Mesh::new();
     let join = json!([mesh.cluster["A"].ip]);

@@ -144,7 +144,7 @@ impl Session {
             self.proxy = Some(self.identify(&request.node.take().unwrap_or_default())?);
             self.inputs.subscriber.changed.notify_one();
         }
-        let rejection = self.stream.receive(request);
+        let rejection = self.stream.receive(&request);
         let rejection = rejection.map_err(|error| Status::resource_exhausted(error.to_string()))?;
         if let Some(Rejection {
             kind,

@@ -47,6 +47,8 @@ pub struct Resource {
     pub(crate) is_placeholder: bool,
     /// Whether it has the rules of intentions, whose changes wait for nothing else.
     pub(crate) has_intentions: bool,
+    /// Whether it is a cluster that consists of other clusters.
+    pub(crate) is_aggregate: bool,
     /// What is sent instead if Envoy rejects this resource.
     pub(crate) fallback: Option<Arc<Resource>>,
 }
@@ -149,6 +151,7 @@ impl Resource {
             bytes: bytes.into(),
             is_placeholder: false,
             has_intentions: false,
+            is_aggregate: false,
             fallback: None,
         }
     }
@@ -172,6 +175,7 @@ impl Encoder {
             Ok::<_, Error>(Resource {
                 version,
                 has_intentions: draft.has_intentions,
+                is_aggregate: json["cluster_type"]["name"] == "envoy.clusters.aggregate",
                 ..Resource::from_bytes(kind, name, message.encode_to_vec())
             })
         };

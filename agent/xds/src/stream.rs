@@ -1,24 +1,25 @@
 //! The state machine of one delta ADS stream: which resources to send, and in which order.
 //!
-//! Nothing refers to what Envoy does not have yet: listeners and routes wait until it has acknowledged their clusters, which
-//! it does once those have their endpoints. Clusters are removed last. One response of each type is unacknowledged at most,
-//! so a slow proxy skips versions instead of queueing them.
+//! docs/internals/mesh.md lists what it promises Envoy, and `stream/model.rs` checks that. One response of each type is
+//! unacknowledged at most, so a slow proxy skips versions instead of queueing them.
+
+mod subscription;
+
+#[cfg(test)]
+mod model;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::discovery::{self, Any, DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use crate::encode::{Kind, Resource};
-
-#[cfg(test)]
-mod tests;
+use subscription::{Batch, Slot, Subscription};
 
 /// Most names of one type that a proxy may subscribe to or report, beyond those that it is configured with.
 const OTHER_NAMES_MAX: usize = 100_000;
 const OTHER_NAMES_BYTES_MAX: usize = 16 << 20;
-
-/// The version of a resource that a proxy has, but that must be sent again.
-const OUTDATED: u128 = 0;
 
 /// What a proxy should have, and what it has.
 #[derive(Default)]
@@ -27,6 +28,10 @@ pub struct Stream {
     types: [Subscription; 5],
     /// Whether the resources are known. Until then a proxy keeps those of an earlier stream.
     is_configured: bool,
+    /// Whether the proxy has initialised its first clusters.
+    is_running: bool,
+    /// Whether it has replied to a response.
+    has_replied: bool,
     responses: u64,
 }
 
@@ -50,124 +55,23 @@ pub struct Rejection {
 )]
 pub struct TooManyNames;
 
-#[derive(Default)]
-struct Subscription {
-    is_started: bool,
-    is_wildcard: bool,
-    /// Whether there was a response. A proxy does not start without one, even if it is empty.
-    is_answered: bool,
-    slots: BTreeMap<Arc<str>, Slot>,
-    /// The nonce and the resources of the response that the proxy has not replied to.
-    in_flight: Option<(u64, Vec<Arc<Resource>>)>,
-}
-
-#[derive(Default)]
-struct Slot {
-    wanted: Option<Arc<Resource>>,
-    /// The version that was sent last, or that the proxy has from an earlier stream.
-    sent: Option<u128>,
-    is_subscribed: bool,
-    trouble: Option<Trouble>,
-}
-
-/// What became of the wanted version of a resource.
-#[derive(Clone, Copy, PartialEq)]
-enum Trouble {
-    /// It was in a response that was rejected as a whole. It is sent by itself, so that one bad resource holds up no other.
-    Suspected,
-    Rejected,
-}
-
-impl Slot {
-    fn want(&mut self, resource: Arc<Resource>) {
-        if (self.wanted.as_ref()).is_none_or(|old| old.version != resource.version) {
-            self.trouble = None;
-        }
-        self.wanted = Some(resource);
-    }
-
-    /// The version that the proxy should get, unless it has it.
-    fn unsent(&self) -> Option<&Arc<Resource>> {
-        let wanted = self.wanted.as_ref()?;
-        let wanted = match self.trouble {
-            Some(Trouble::Rejected) => wanted.fallback.as_ref()?,
-            _ => wanted,
-        };
-        let has_it = |sent: u128| sent == wanted.version || wanted.is_placeholder;
-        (!self.sent.is_some_and(has_it)).then_some(wanted)
-    }
-
-    fn outdate(&mut self) {
-        self.sent = self.sent.and(Some(OUTDATED));
-    }
-
-    fn is_in_use(&self) -> bool {
-        self.wanted.is_some() || self.sent.is_some() || self.is_subscribed
-    }
-}
-
-impl Subscription {
-    fn unsent(&self) -> impl Iterator<Item = (&Slot, &Arc<Resource>)> {
-        let slots = self.slots.values();
-        let slots = slots.filter(|slot| self.is_wildcard || slot.is_subscribed);
-        slots.filter_map(|slot| Some((slot, slot.unsent()?)))
-    }
-
-    /// Whether the proxy has replied to everything that it has subscribed to.
-    fn is_settled(&self) -> bool {
-        self.is_started && self.in_flight.is_none() && self.unsent().next().is_none()
-    }
-
-    /// Whether the proxy runs the wanted version of each resource, or its fallback.
-    fn is_applied(&self) -> bool {
-        let is_applied = |slot: &Slot| match (&slot.wanted, slot.trouble) {
-            (Some(wanted), Some(Trouble::Rejected)) if wanted.fallback.is_none() => false,
-            _ => slot.unsent().is_none(),
-        };
-        self.in_flight.is_none() && self.slots.values().all(is_applied)
-    }
-
-    fn slot(&mut self, name: &str) -> &mut Slot {
-        self.slots.entry(name.into()).or_default()
-    }
-
-    fn reject(&mut self, kind: Kind, sent: &[Arc<Resource>], message: String) -> Option<Rejection> {
-        let mut has_fallback = false;
-        for resource in sent {
-            let slot = self.slots.get_mut(&resource.name);
-            let is_wanted = |slot: &&mut Slot| {
-                (slot.wanted.as_ref()).is_some_and(|wanted| wanted.version == resource.version)
-            };
-            let Some(slot) = slot.filter(is_wanted) else {
-                continue;
-            };
-            slot.outdate();
-            has_fallback = resource.fallback.is_some();
-            slot.trouble = Some(match sent {
-                [_] => Trouble::Rejected,
-                _ => Trouble::Suspected,
-            });
-        }
-        (sent.len() < 2).then(|| Rejection {
-            kind,
-            name: sent.first().map(|one| one.name.clone()).unwrap_or_default(),
-            message,
-            has_fallback,
-        })
-    }
-}
-
 impl Stream {
     /// Replaces all resources that the proxy should have.
     pub fn configure(&mut self, resources: impl IntoIterator<Item = Arc<Resource>>) {
         let mut resources: BTreeMap<_, _> = (resources.into_iter())
             .map(|resource| ((resource.kind, resource.name.clone()), resource))
             .collect();
+        let may_subscribe = self.of(Kind::Cluster).is_answered && !self.is_running
+            || self.of(Kind::Cluster).is_in_flight()
+            || self.of(Kind::Listener).is_in_flight();
         for (kind, subscription) in Kind::ALL.into_iter().zip(&mut self.types) {
+            let is_awaited = matches!(kind, Kind::Endpoints | Kind::Secret);
             subscription.slots.retain(|name, slot| {
                 match resources.remove(&(kind, name.clone())) {
                     Some(resource) => slot.want(resource),
-                    None => slot.wanted = None,
+                    // A cluster or listener of the last configuration may still need it to finish warming.
+                    None if is_awaited && (slot.is_subscribed || may_subscribe) => {}
+                    None => slot.unwant(),
                 }
                 slot.is_in_use()
             });
@@ -185,11 +89,17 @@ impl Stream {
 
     /// Sends rejected listeners again, unless a fallback has replaced them.
     pub fn retry_listeners(&mut self) {
-        for slot in self.types[Kind::Listener as usize].slots.values_mut() {
-            if slot.trouble == Some(Trouble::Rejected) && slot.sent == Some(OUTDATED) {
-                slot.trouble = Some(Trouble::Suspected);
-            }
-        }
+        self.types[Kind::Listener as usize].retry();
+    }
+
+    /// Whether the proxy has replied to the current version of everything.
+    pub fn is_acknowledged(&self) -> bool {
+        self.is_configured && self.is_running && self.types.iter().all(Subscription::is_idle)
+    }
+
+    /// Whether the proxy has rejected the current version of a resource.
+    pub fn has_rejection(&self) -> bool {
+        self.types.iter().any(Subscription::has_rejection)
     }
 
     /// Handles a request of the proxy. Types that this control plane does not have get no response.
@@ -198,53 +108,30 @@ impl Stream {
     /// See [`TooManyNames`]. The stream must end.
     pub fn receive(
         &mut self,
-        request: DeltaDiscoveryRequest,
+        request: &DeltaDiscoveryRequest,
     ) -> Result<Option<Rejection>, TooManyNames> {
         let Some(kind) = Kind::of(&request.type_url) else {
             return Ok(None);
         };
-        let subscription = &mut self.types[kind as usize];
-        let nonce = request.response_nonce.parse().ok();
-        let replied = (subscription.in_flight).take_if(|(sent, _)| Some(*sent) == nonce);
-        let rejection = (replied.zip(request.error_detail))
-            .and_then(|((_, sent), error)| subscription.reject(kind, &sent, error.message));
-
-        for name in &request.resource_names_unsubscribe {
-            let slot = subscription.slot(name);
-            (slot.is_subscribed, slot.sent) = (false, None);
-            if !slot.is_in_use() {
-                subscription.slots.remove(name.as_str());
-            }
-        }
-        for name in &request.resource_names_subscribe {
-            let slot = subscription.slot(name);
-            (slot.is_subscribed, slot.sent) = (true, None);
-        }
-        let names = &request.resource_names_subscribe;
-        let is_first = !std::mem::replace(&mut subscription.is_started, true);
-        if matches!(kind, Kind::Cluster | Kind::Listener) {
-            subscription.is_wildcard |= is_first && names.is_empty();
-            subscription.is_wildcard |= names.iter().any(|name| name == "*");
-        }
-        if is_first {
-            for (name, version) in &request.initial_resource_versions {
-                subscription.slot(name).sent = Some(match kind {
-                    // The proxy may have a cluster that waits for them.
-                    Kind::Endpoints => OUTDATED,
-                    _ => u128::from_str_radix(version, 16).unwrap_or(OUTDATED),
-                });
-            }
-        }
-        if names.is_empty() && request.initial_resource_versions.is_empty() {
+        let rejection = self.types[kind as usize].receive(kind, request);
+        let is_reply = !request.response_nonce.is_empty();
+        self.has_replied |= is_reply;
+        // Envoy asks for listeners once its clusters are initialised. With a bootstrap that has no LDS, its replies show it.
+        self.is_running = self.is_running
+            || kind == Kind::Listener
+            || is_reply && kind != Kind::Cluster && self.has_endpoints_and_secrets();
+        if request.resource_names_subscribe.is_empty()
+            && request.initial_resource_versions.is_empty()
+        {
             return Ok(rejection);
         }
-        let others = subscription.slots.iter();
+        let others = self.of(kind).slots.iter();
         let others = others.filter(|(_, slot)| slot.wanted.is_none());
         let bytes: usize = others.clone().map(|(name, _)| name.len()).sum();
-        match bytes > OTHER_NAMES_BYTES_MAX || others.count() > OTHER_NAMES_MAX {
-            true => Err(TooManyNames),
-            false => Ok(rejection),
+        if bytes > OTHER_NAMES_BYTES_MAX || others.count() > OTHER_NAMES_MAX {
+            return Err(TooManyNames);
         }
+        Ok(rejection)
     }
 
     /// The next response to send, if the proxy is ready for one.
@@ -259,61 +146,82 @@ impl Stream {
         &self.types[kind as usize]
     }
 
+    fn has_endpoints_and_secrets(&self) -> bool {
+        let (endpoints, secrets) = (self.of(Kind::Endpoints), self.of(Kind::Secret));
+        let is_done = |of: &Subscription| of.is_idle() && of.unwanted().next().is_none();
+        endpoints.is_started && is_done(endpoints) && is_done(secrets)
+    }
+
+    /// Whether the proxy can use every cluster that it has not rejected. Envoy acknowledges a cluster when it is warm.
+    fn are_clusters_ready(&self) -> bool {
+        let clusters = self.of(Kind::Cluster);
+        clusters.is_started && clusters.is_idle() && !self.lacks_endpoints()
+    }
+
+    /// Whether a cluster has finished warming without its endpoints, which are known by now.
+    fn lacks_endpoints(&self) -> bool {
+        let mut unsent = self.of(Kind::Endpoints).unsent();
+        unsent.any(|(slot, _)| !slot.is_sent())
+    }
+
+    /// Whether the proxy runs the current listeners, routes and aggregates, so that none refers to an unwanted cluster.
+    fn are_references_current(&self) -> bool {
+        let listeners = self.of(Kind::Listener);
+        let parts = [Kind::Cluster, Kind::Listener, Kind::Route, Kind::Secret];
+        // On a new stream, the first request of a type may still be on its way. It precedes every reply.
+        let is_known = |of: &Subscription| of.is_started || of.slots.is_empty() || self.has_replied;
+        let mut parts = parts.into_iter().map(|kind| self.of(kind));
+        listeners.is_started
+            && listeners.unwanted().next().is_none()
+            && parts.all(|part| is_known(part) && part.is_applied())
+    }
+
     fn respond(&mut self, kind: Kind) -> Option<DeltaDiscoveryResponse> {
         let subscription = self.of(kind);
-        if !subscription.is_started || subscription.in_flight.is_some() {
+        if !subscription.is_started || subscription.is_in_flight() {
             return None;
         }
         let mut unsent: Vec<_> = subscription.unsent().collect();
-        let mut removed = self.removals(kind);
-        let mut is_due = subscription.is_wildcard && !subscription.is_answered;
+        let mut removed: Vec<_> = subscription.unwanted().cloned().collect();
+        let mut is_due = subscription.awaits_first_response();
         if !is_due && unsent.is_empty() && removed.is_empty() {
             return None;
         }
-        if matches!(kind, Kind::Listener | Kind::Route) && !self.of(Kind::Cluster).is_settled() {
-            unsent.retain(|(slot, resource)| resource.has_intentions && slot.sent.is_some());
-            removed.clear();
-            is_due = false;
+        match kind {
+            // Envoy never finishes its start if a cluster that it is initialising is replaced by one of another type.
+            Kind::Cluster if !self.is_running && subscription.is_answered => return None,
+            Kind::Cluster => {
+                if !(self.are_clusters_ready() && self.are_references_current()) {
+                    removed.clear();
+                }
+                // An aggregate cluster does not warm: it would take over before its members have endpoints.
+                let has_others = unsent.iter().any(|(_, one)| !one.is_aggregate);
+                if self.is_running && (has_others || self.lacks_endpoints()) {
+                    unsent.retain(|(_, one)| !one.is_aggregate);
+                }
+            }
+            Kind::Listener | Kind::Route if !self.are_clusters_ready() => {
+                let is_needed = |slot: &Slot| slot.is_sent() || kind == Kind::Route;
+                unsent.retain(|(slot, one)| one.has_intentions && is_needed(slot));
+                removed.clear();
+                is_due = false;
+            }
+            Kind::Listener | Kind::Route | Kind::Endpoints | Kind::Secret => {}
         }
-        if let Some(alone) = unsent.iter().find(|(slot, _)| slot.trouble.is_some()) {
-            unsent = vec![*alone];
-            removed.clear();
+        if let Some(alone) = unsent.iter().find(|(slot, _)| slot.is_troubled()) {
+            // Removals go first: a listener may have been rejected because another one still has its address.
+            unsent = removed.is_empty().then_some(*alone).into_iter().collect();
         }
         let resources: Vec<_> = unsent.into_iter().map(|(_, one)| one.clone()).collect();
         (is_due || !resources.is_empty() || !removed.is_empty())
-            .then(|| self.send(kind, resources, &removed))
-    }
-
-    /// The resources to remove now. Of the other types, Envoy unsubscribes from what it no longer uses.
-    fn removals(&self, kind: Kind) -> Vec<Arc<str>> {
-        if !matches!(kind, Kind::Cluster | Kind::Listener) {
-            return Vec::new();
-        }
-        let mut unwanted = self.unwanted(kind);
-        let is_unused = || {
-            let users = [Kind::Listener, Kind::Route];
-            self.of(Kind::Cluster).is_settled()
-                && self.of(Kind::Listener).is_started
-                && self.unwanted(Kind::Listener).is_empty()
-                && users.iter().all(|kind| self.of(*kind).is_applied())
-        };
-        if kind == Kind::Cluster && !unwanted.is_empty() && !is_unused() {
-            unwanted.clear();
-        }
-        unwanted
-    }
-
-    fn unwanted(&self, kind: Kind) -> Vec<Arc<str>> {
-        let slots = self.of(kind).slots.iter();
-        let unwanted = slots.filter(|(_, slot)| slot.wanted.is_none() && slot.sent.is_some());
-        unwanted.map(|(name, _)| name.clone()).collect()
+            .then(|| self.send(kind, resources, removed))
     }
 
     fn send(
         &mut self,
         kind: Kind,
         resources: Vec<Arc<Resource>>,
-        removed: &[Arc<str>],
+        removed: Vec<Arc<str>>,
     ) -> DeltaDiscoveryResponse {
         self.responses += 1;
         let response = DeltaDiscoveryResponse {
@@ -333,18 +241,11 @@ impl Stream {
             }
             _ => {}
         }
-        let subscription = &mut self.types[kind as usize];
-        for resource in &resources {
-            subscription.slot(&resource.name).sent = Some(resource.version);
-        }
-        for name in removed {
-            subscription.slot(name).sent = None;
-        }
-        if !removed.is_empty() {
-            subscription.slots.retain(|_, slot| slot.is_in_use());
-        }
-        subscription.is_answered = true;
-        subscription.in_flight = Some((self.responses, resources));
+        self.types[kind as usize].send(Batch {
+            nonce: self.responses,
+            resources,
+            removed,
+        });
         response
     }
 }

@@ -55,7 +55,7 @@ impl Proxy {
     fn subscribe(&mut self, kind: Kind, names: &[&str]) {
         let resource_names_subscribe = names.iter().map(|name| name.to_string()).collect();
         self.stream
-            .receive(DeltaDiscoveryRequest {
+            .receive(&DeltaDiscoveryRequest {
                 resource_names_subscribe,
                 ..request(kind)
             })
@@ -65,7 +65,7 @@ impl Proxy {
     fn reply(&mut self, kind: Kind, error_detail: Option<ErrorDetail>) -> Option<Rejection> {
         let response_nonce = self.nonces.remove(&kind).unwrap();
         self.stream
-            .receive(DeltaDiscoveryRequest {
+            .receive(&DeltaDiscoveryRequest {
                 response_nonce,
                 error_detail,
                 ..request(kind)
@@ -240,7 +240,7 @@ fn after_a_reconnect_only_differences_and_endpoints_are_sent() {
             initial_resource_versions: versions,
             ..request(kind)
         };
-        proxy.stream.receive(first).unwrap();
+        proxy.stream.receive(&first).unwrap();
     }
     let mut wanted = config("a", "1");
     wanted.push(Resource {
@@ -248,9 +248,7 @@ fn after_a_reconnect_only_differences_and_endpoints_are_sent() {
         ..resource(Endpoints, "remote", "")
     });
     proxy.configure(wanted);
-    proxy.gets(&["Cluster", "Endpoints a"]);
-    proxy.ack(Cluster);
-    proxy.gets(&["Listener -gone"]);
+    proxy.gets(&["Endpoints a", "Listener -gone"]);
 }
 
 #[test]
@@ -259,7 +257,7 @@ fn a_name_gets_updates_only_while_it_is_subscribed() {
     let resource_names_unsubscribe = vec!["a".to_owned()];
     proxy
         .stream
-        .receive(DeltaDiscoveryRequest {
+        .receive(&DeltaDiscoveryRequest {
             resource_names_unsubscribe,
             ..request(Endpoints)
         })
@@ -279,7 +277,7 @@ fn a_proxy_cannot_subscribe_to_unknown_names_without_limit() {
         resource_names_subscribe,
         ..request(Endpoints)
     };
-    assert_eq!(Stream::default().receive(request), Err(TooManyNames));
+    assert_eq!(Stream::default().receive(&request), Err(TooManyNames));
 }
 
 #[test]
@@ -293,4 +291,47 @@ fn a_rejected_listener_is_sent_again_on_request() {
     proxy.gets(&[]);
     proxy.stream.retry_listeners();
     proxy.gets(&["Listener busy"]);
+}
+
+#[test]
+fn a_starting_proxy_gets_the_endpoints_of_its_first_clusters_before_any_other_cluster() {
+    let mut proxy = Proxy::default();
+    proxy.configure(config("a", "1"));
+    proxy.subscribe(Cluster, &[]);
+    proxy.gets(&["Cluster a"]);
+    proxy.configure(vec![resource(Cluster, "a", "-with-host-names")]);
+    proxy.ack(Cluster);
+    proxy.gets(&[]);
+    proxy.subscribe(Endpoints, &["a", "unknown"]);
+    proxy.gets(&["Endpoints a -unknown"]);
+    // Also without a subscription to listeners.
+    proxy.ack(Endpoints);
+    proxy.gets(&["Cluster a-with-host-names", "Endpoints a"]);
+}
+
+#[test]
+fn an_aggregate_replaces_a_cluster_when_its_members_are_warm() {
+    let mut proxy = Proxy::running();
+    let mut new = config("member", "1");
+    new.push(Resource {
+        is_aggregate: true,
+        ..resource(Cluster, "a", "-aggregate")
+    });
+    proxy.configure(new);
+    proxy.gets(&["Cluster member"]);
+    proxy.ack(Cluster);
+    proxy.gets(&["Cluster a-aggregate", "Endpoints a"]);
+}
+
+#[test]
+fn the_removals_of_a_rejected_response_are_sent_again() {
+    let mut proxy = Proxy::running();
+    let mut new = config("a", "1");
+    new[2] = resource(Listener, "bad", "");
+    proxy.configure(new);
+    proxy.gets(&["Listener bad -l", "Route r1"]);
+    proxy.nack(Listener);
+    proxy.gets(&["Listener -l"]);
+    proxy.nack(Listener);
+    proxy.gets(&[]);
 }

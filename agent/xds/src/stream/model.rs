@@ -1,0 +1,395 @@
+//! The promises of the stream, checked against a model of Envoy while changes, messages and faults interleave at random.
+
+mod envoy;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use proptest::prelude::*;
+use proptest::{array, collection, option};
+
+use super::Stream;
+use crate::discovery::DeltaDiscoveryResponse;
+use crate::encode::Kind::{self, Cluster, Endpoints, Listener, Route, Secret};
+use crate::encode::Resource;
+use envoy::{Body, Discovery, Envoy, Flaw, Instance};
+
+/// More messages than any configuration of this test needs.
+const MESSAGES_MAX: usize = 500;
+
+/// A listener, and where it leads.
+#[derive(Debug, Clone)]
+struct Upstream {
+    service: usize,
+    is_http: bool,
+    revision: u8,
+    certificate: Option<u8>,
+    /// Of its listener, and of its route.
+    flaws: [Option<Flaw>; 2],
+}
+
+/// The clusters of a service: one, or with failover an aggregate and its members.
+#[derive(Debug, Clone)]
+struct Service {
+    targets: Vec<Discovery>,
+    revision: u8,
+    instances: u8,
+    flaw: Option<Flaw>,
+}
+
+#[derive(Debug, Clone)]
+struct Mesh {
+    upstreams: [Option<Upstream>; 2],
+    services: [Service; 2],
+}
+
+#[derive(Debug, Clone)]
+enum Event {
+    SetUpstream(usize, Option<Upstream>),
+    SetService(usize, Service),
+    /// The next response reaches Envoy.
+    Response,
+    /// The next request reaches the stream.
+    Request,
+    Resolve,
+    /// All messages arrive.
+    Quiet,
+    RetryListeners,
+    Reconnect,
+    Restart,
+}
+
+impl Mesh {
+    fn resources(&self) -> BTreeMap<(Kind, String), Body> {
+        let mut all = BTreeMap::new();
+        let plain = |revision: u8| Body {
+            revision,
+            ..Body::default()
+        };
+        for (at, upstream) in self.upstreams.iter().enumerate() {
+            let Some(upstream) = upstream else { continue };
+            let (name, cluster) = (format!("up{at}"), format!("s{}", upstream.service));
+            let mut listener = Body {
+                flaw: upstream.flaws[0],
+                clusters: vec![cluster.clone()],
+                secret: upstream.certificate.map(|number| format!("cert{number}")),
+                ..plain(upstream.revision)
+            };
+            if upstream.is_http {
+                let route = Body {
+                    flaw: upstream.flaws[1],
+                    clusters: std::mem::take(&mut listener.clusters),
+                    ..plain(0)
+                };
+                all.insert((Route, name.clone()), route);
+                listener.route = Some(name.clone());
+            }
+            let secrets = listener.secret.clone().into_iter().chain(["leaf".into()]);
+            all.extend(secrets.map(|name| ((Secret, name), plain(0))));
+            all.insert((Listener, name), listener);
+
+            let service = &self.services[upstream.service];
+            let mut members = vec![cluster.clone()];
+            if service.targets.len() > 1 {
+                members = (0..service.targets.len())
+                    .map(|at| format!("{cluster}~{at}"))
+                    .collect();
+                let clusters = members.clone();
+                all.insert(
+                    (Cluster, cluster),
+                    Body {
+                        clusters,
+                        ..plain(0)
+                    },
+                );
+            }
+            for (name, discovery) in members.into_iter().zip(&service.targets) {
+                if *discovery == Discovery::Eds {
+                    all.insert((Endpoints, name.clone()), plain(service.instances));
+                }
+                let member = Body {
+                    flaw: service.flaw,
+                    discovery: Some(*discovery),
+                    secret: Some("leaf".into()),
+                    ..plain(service.revision)
+                };
+                all.insert((Cluster, name), member);
+            }
+        }
+        all
+    }
+}
+
+/// A stream, an Envoy, and the messages between them.
+struct Run {
+    mesh: Mesh,
+    stream: Stream,
+    envoy: Envoy,
+    responses: VecDeque<DeltaDiscoveryResponse>,
+    /// The clusters for which nothing is promised: Envoy has rejected them, or asked a new stream for unknown endpoints.
+    excused: BTreeSet<String>,
+    has_reconnected: bool,
+}
+
+impl Run {
+    fn new(mesh: Mesh) -> Self {
+        let mut run = Self {
+            mesh,
+            stream: Stream::default(),
+            envoy: Envoy::default(),
+            responses: VecDeque::new(),
+            excused: BTreeSet::new(),
+            has_reconnected: false,
+        };
+        run.apply(Event::Restart);
+        run
+    }
+
+    fn configure(&mut self) {
+        let resources = self
+            .mesh
+            .resources()
+            .into_iter()
+            .map(|((kind, name), body)| {
+                if kind == Cluster && body.flaw.is_some() {
+                    self.excused.insert(name.clone());
+                }
+                Arc::new(Resource {
+                    is_aggregate: kind == Cluster && body.discovery.is_none(),
+                    ..Resource::from_bytes(kind, &name, serde_json::to_vec(&body).unwrap())
+                })
+            });
+        self.stream.configure(resources);
+    }
+
+    fn connect(&mut self) {
+        self.responses.clear();
+        self.stream = Stream::default();
+        self.envoy.connect();
+        self.configure();
+    }
+
+    fn apply(&mut self, event: Event) {
+        match event {
+            Event::SetUpstream(at, upstream) => {
+                self.mesh.upstreams[at] = upstream;
+                self.configure();
+            }
+            Event::SetService(at, service) => {
+                self.mesh.services[at] = service;
+                self.configure();
+            }
+            Event::Response => {
+                if let Some(response) = self.responses.pop_front() {
+                    if self.has_reconnected && response.type_url == Endpoints.type_url() {
+                        let listeners = [&self.envoy.active, &self.envoy.warming];
+                        let in_use = listeners
+                            .map(|all| self.clusters_behind(all))
+                            .concat()
+                            .into_iter();
+                        let unknown =
+                            in_use.filter(|name| response.removed_resources.contains(name));
+                        self.excused.extend(unknown);
+                    }
+                    self.envoy.receive(response);
+                }
+            }
+            Event::Request => {
+                if let Some(request) = self.envoy.requests.pop_front() {
+                    self.stream.receive(&request).unwrap();
+                }
+            }
+            Event::Resolve => self.envoy.resolve(),
+            Event::Quiet => self.deliver_all(),
+            Event::RetryListeners => self.stream.retry_listeners(),
+            Event::Reconnect if self.envoy.has_unreported => {}
+            Event::Reconnect => {
+                self.has_reconnected = true;
+                self.connect();
+            }
+            Event::Restart => {
+                self.envoy = Envoy::default();
+                self.connect();
+            }
+        }
+        let due = std::iter::from_fn(|| self.stream.next_response());
+        self.responses.extend(due);
+        self.assert_listeners_lead_to_endpoints();
+    }
+
+    fn deliver_all(&mut self) {
+        for _ in 0..MESSAGES_MAX {
+            self.apply(Event::Resolve);
+            if self.responses.is_empty() && self.envoy.requests.is_empty() {
+                return;
+            }
+            self.apply(Event::Request);
+            self.apply(Event::Response);
+        }
+        panic!("the stream does not come to rest");
+    }
+
+    /// The clusters that the listeners among these lead to.
+    fn clusters_behind(&self, instances: &BTreeMap<(Kind, String), Instance>) -> Vec<String> {
+        let mut all = Vec::new();
+        let listeners = instances.iter();
+        for (_, listener) in listeners.filter(|((kind, _), _)| *kind == Listener) {
+            let route = listener.body.route.clone();
+            let route = route.and_then(|name| self.envoy.received.get(&(Route, name))?.as_ref());
+            for name in &route.unwrap_or(&listener.body).clusters {
+                let cluster = self.envoy.active.get(&(Cluster, name.clone()));
+                // A new stream does not know the members of an aggregate whose replacement is rejected.
+                let cluster =
+                    cluster.filter(|_| !(self.has_reconnected && self.excused.contains(name)));
+                all.extend(cluster.iter().flat_map(|one| one.body.clusters.clone()));
+                all.push(name.clone());
+            }
+        }
+        all
+    }
+
+    /// Nothing refers to what Envoy lacks, and nothing is removed while it is in use.
+    fn assert_listeners_lead_to_endpoints(&self) {
+        let names = self.clusters_behind(&self.envoy.active).into_iter();
+        for name in names.filter(|name| !self.excused.contains(name)) {
+            let cluster = self.envoy.active.get(&(Cluster, name.clone()));
+            let cluster = cluster.unwrap_or_else(|| panic!("the cluster {name} is missing"));
+            let is_aggregate = cluster.body.discovery.is_none();
+            assert!(
+                is_aggregate || cluster.endpoints.is_some(),
+                "{name} has no endpoints"
+            );
+        }
+    }
+
+    /// Every name gets a response, and Envoy ends with the configuration.
+    fn assert_converges(&mut self) {
+        self.deliver_all();
+        if self.has_reconnected {
+            self.envoy.time_out();
+            self.deliver_all();
+        }
+        let (envoy, wanted) = (&self.envoy, self.mesh.resources());
+        assert!(envoy.is_running, "Envoy has not started");
+        assert_eq!(envoy.unanswered, BTreeSet::new());
+        assert!(self.stream.is_acknowledged());
+        let is_flawed = wanted.values().any(|body| body.flaw.is_some());
+        assert!(is_flawed || !self.stream.has_rejection());
+
+        let mut has = BTreeMap::new();
+        for (key, one) in envoy.active.iter().chain(&envoy.warming) {
+            has.insert(key.clone(), one.body.clone());
+        }
+        for (key, body) in &wanted {
+            if matches!(key.0, Cluster | Listener) && body.flaw.is_none() {
+                assert_eq!(has.get(key), Some(body), "{key:?}");
+            }
+        }
+        let is_removed = |key: &(Kind, String)| key.0 == Listener && !wanted.contains_key(key);
+        assert_eq!(has.keys().find(|key| is_removed(key)), None);
+        if !is_flawed {
+            let received = envoy.received.clone().into_iter();
+            has.extend(received.filter_map(|(key, body)| Some((key, body?))));
+            assert_eq!(has, wanted);
+            assert!(envoy.warming.is_empty(), "{:?}", envoy.warming);
+        }
+    }
+}
+
+fn flaw(percent: u32) -> impl Strategy<Value = Option<Flaw>> {
+    (0..100u32, any::<bool>()).prop_map(move |(draw, is_invalid)| {
+        let flaw = if is_invalid {
+            Flaw::Invalid
+        } else {
+            Flaw::Unusable
+        };
+        (draw >= 100 - percent).then_some(flaw)
+    })
+}
+
+fn upstream(flawed_percent: u32) -> impl Strategy<Value = Option<Upstream>> {
+    let flaws = [flaw(flawed_percent), flaw(flawed_percent)];
+    let parts = (0..2usize, any::<bool>(), 0..2u8, option::of(0..2u8), flaws);
+    let upstream = parts.prop_map(
+        |(service, is_http, revision, certificate, flaws)| Upstream {
+            service,
+            is_http,
+            revision,
+            certificate,
+            flaws,
+        },
+    );
+    option::weighted(0.8, upstream)
+}
+
+fn service(flawed_percent: u32) -> impl Strategy<Value = Service> {
+    let discovery = prop_oneof![3 => Just(Discovery::Eds), 1 => Just(Discovery::Dns)];
+    let targets = collection::vec(discovery, 1..=2);
+    let parts = (targets, 0..2u8, 0..2u8, flaw(flawed_percent));
+    parts.prop_map(|(targets, revision, instances, flaw)| Service {
+        targets,
+        revision,
+        instances,
+        flaw,
+    })
+}
+
+/// A first configuration and what happens then. `reconnects` is a weight among about 50.
+fn story(flawed_percent: u32, reconnects: u32) -> impl Strategy<Value = (Mesh, Vec<Event>)> {
+    let (upstreams, services) = (
+        upstream(flawed_percent).boxed(),
+        service(flawed_percent).boxed(),
+    );
+    let event = prop_oneof![
+        5 => (0..2usize, upstreams.clone()).prop_map(|(at, one)| Event::SetUpstream(at, one)),
+        5 => (0..2usize, services.clone()).prop_map(|(at, one)| Event::SetService(at, one)),
+        15 => Just(Event::Response),
+        15 => Just(Event::Request),
+        3 => Just(Event::Resolve),
+        3 => Just(Event::Quiet),
+        1 => Just(Event::RetryListeners),
+        1 => Just(Event::Restart),
+        reconnects => Just(Event::Reconnect),
+    ];
+    let mesh = (array::uniform2(upstreams), array::uniform2(services));
+    let mesh = mesh.prop_map(|(upstreams, services)| Mesh {
+        upstreams,
+        services,
+    });
+    (mesh, collection::vec(event, 0..80))
+}
+
+fn check((mesh, events): (Mesh, Vec<Event>)) {
+    let mut run = Run::new(mesh);
+    events.into_iter().for_each(|event| run.apply(event));
+    run.assert_converges();
+
+    // The mistakes are corrected.
+    let upstreams = run.mesh.upstreams.iter_mut().flatten();
+    upstreams.for_each(|upstream| upstream.flaws = [None; 2]);
+    (run.mesh.services.iter_mut()).for_each(|service| service.flaw = None);
+    run.configure();
+    run.assert_converges();
+}
+
+proptest! {
+    #[test]
+    fn the_promises_hold_during_changes(story in story(0, 0)) {
+        check(story);
+    }
+
+    #[test]
+    fn the_promises_hold_with_rejections(story in story(20, 0)) {
+        check(story);
+    }
+
+    #[test]
+    fn the_promises_hold_with_reconnects(story in story(0, 3)) {
+        check(story);
+    }
+
+    #[test]
+    fn the_promises_hold_with_rejections_and_reconnects(story in story(10, 3)) {
+        check(story);
+    }
+}

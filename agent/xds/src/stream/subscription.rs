@@ -1,0 +1,250 @@
+//! The resources of one type: which versions a proxy should have, which it has, and which it has rejected.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Rejection;
+use crate::discovery::DeltaDiscoveryRequest;
+use crate::encode::{Kind, Resource};
+
+/// In place of a version: the proxy may have the resource, but must get it again.
+const OUTDATED: u128 = 0;
+
+/// In place of a version: the proxy was told that there is no such resource.
+const ABSENT: u128 = 1;
+
+#[derive(Default)]
+pub(super) struct Subscription {
+    /// Whether the proxy has sent a request for this type.
+    pub(super) is_started: bool,
+    is_wildcard: bool,
+    /// Whether the proxy has had a response, on this stream or an earlier one.
+    pub(super) is_answered: bool,
+    pub(super) slots: BTreeMap<Arc<str>, Slot>,
+    in_flight: Option<Batch>,
+}
+
+/// The content of a response.
+pub(super) struct Batch {
+    pub(super) nonce: u64,
+    pub(super) resources: Vec<Arc<Resource>>,
+    pub(super) removed: Vec<Arc<str>>,
+}
+
+/// One name.
+#[derive(Default)]
+pub(super) struct Slot {
+    pub(super) wanted: Option<Arc<Resource>>,
+    /// The version that was sent last, or that the proxy has from an earlier stream.
+    sent: Option<u128>,
+    pub(super) is_subscribed: bool,
+    trouble: Option<Trouble>,
+}
+
+/// What became of the wanted version of a resource.
+#[derive(Clone, Copy, PartialEq)]
+enum Trouble {
+    /// It was in a rejected response, with others.
+    Suspected,
+    /// Its fallback takes its place.
+    Replaced,
+    /// So was its fallback, or it has none.
+    Rejected,
+}
+
+impl Slot {
+    pub(super) fn want(&mut self, resource: Arc<Resource>) {
+        match &self.wanted {
+            Some(old) if resource.is_placeholder && !old.is_placeholder => return,
+            Some(old) if old.version == resource.version => {}
+            _ => self.trouble = None,
+        }
+        self.wanted = Some(resource);
+    }
+
+    pub(super) fn unwant(&mut self) {
+        (self.wanted, self.trouble) = (None, None);
+    }
+
+    /// Makes the resource be sent again, if it was sent.
+    pub(super) fn outdate(&mut self) {
+        self.sent = self.sent.and(Some(OUTDATED));
+    }
+
+    /// Whether the proxy may have some version of the resource.
+    pub(super) fn is_sent(&self) -> bool {
+        self.sent.is_some_and(|version| version != ABSENT)
+    }
+
+    /// Whether the resource must be alone in its response, so that a rejection holds up no other.
+    pub(super) fn is_troubled(&self) -> bool {
+        self.trouble.is_some()
+    }
+
+    pub(super) fn is_in_use(&self) -> bool {
+        self.wanted.is_some() || self.sent.is_some() || self.is_subscribed
+    }
+
+    /// The version that the proxy should get, unless it has it.
+    fn unsent(&self) -> Option<&Arc<Resource>> {
+        let wanted = self.wanted.as_ref()?;
+        let wanted = match self.trouble {
+            None | Some(Trouble::Suspected) => wanted,
+            Some(Trouble::Replaced) => wanted.fallback.as_ref()?,
+            Some(Trouble::Rejected) => return None,
+        };
+        let has_it = |sent: u128| sent == wanted.version || wanted.is_placeholder;
+        (!self.sent.is_some_and(has_it)).then_some(wanted)
+    }
+}
+
+impl Subscription {
+    /// The slots that the proxy has subscribed to.
+    fn subscribed(&self) -> impl Iterator<Item = (&Arc<str>, &Slot)> {
+        let slots = self.slots.iter();
+        slots.filter(|(_, slot)| self.is_wildcard || slot.is_subscribed)
+    }
+
+    /// The resources that the proxy has subscribed to, and lacks in their current version.
+    pub(super) fn unsent(&self) -> impl Iterator<Item = (&Slot, &Arc<Resource>)> {
+        (self.subscribed()).filter_map(|(_, slot)| Some((slot, slot.unsent()?)))
+    }
+
+    /// The names to list as removed: of a wildcard subscription those that are no longer wanted, and of any other those
+    /// that the proxy waits for in vain.
+    pub(super) fn unwanted(&self) -> impl Iterator<Item = &Arc<str>> {
+        let unwanted = self.subscribed().filter(|(_, slot)| slot.wanted.is_none());
+        let due = unwanted.filter(|(_, slot)| slot.sent.is_some() == self.is_wildcard);
+        due.map(|(name, _)| name)
+    }
+
+    pub(super) fn is_in_flight(&self) -> bool {
+        self.in_flight.is_some()
+    }
+
+    /// Whether a response is due even if it is empty. A proxy does not start without one.
+    pub(super) fn awaits_first_response(&self) -> bool {
+        self.is_wildcard && !self.is_answered
+    }
+
+    /// Whether the proxy has replied to everything that it has subscribed to.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_in_flight() && !self.awaits_first_response() && self.unsent().next().is_none()
+    }
+
+    /// Whether the proxy runs the wanted version, or the fallback, of everything that it has subscribed to.
+    pub(super) fn is_applied(&self) -> bool {
+        let mut slots = self.subscribed();
+        self.is_idle() && slots.all(|(_, slot)| slot.trouble != Some(Trouble::Rejected))
+    }
+
+    /// Whether the proxy has rejected the wanted version of something that it has subscribed to.
+    pub(super) fn has_rejection(&self) -> bool {
+        let mut troubles = self.subscribed().filter_map(|(_, slot)| slot.trouble);
+        troubles.any(|trouble| trouble != Trouble::Suspected)
+    }
+
+    /// Sends rejected resources again, unless a fallback has replaced them.
+    pub(super) fn retry(&mut self) {
+        for slot in self.slots.values_mut() {
+            if slot.trouble == Some(Trouble::Rejected) {
+                slot.trouble = Some(Trouble::Suspected);
+            }
+        }
+    }
+
+    pub(super) fn slot(&mut self, name: &str) -> &mut Slot {
+        self.slots.entry(name.into()).or_default()
+    }
+
+    /// Records a response.
+    pub(super) fn send(&mut self, batch: Batch) {
+        for resource in &batch.resources {
+            self.slot(&resource.name).sent = Some(resource.version);
+        }
+        for name in &batch.removed {
+            self.slot(name).sent = (!self.is_wildcard).then_some(ABSENT);
+        }
+        if !batch.removed.is_empty() {
+            self.slots.retain(|_, slot| slot.is_in_use());
+        }
+        self.is_answered = true;
+        self.in_flight = Some(batch);
+    }
+
+    /// Records a request. Returns what it rejects, once that is known.
+    pub(super) fn receive(
+        &mut self,
+        kind: Kind,
+        request: &DeltaDiscoveryRequest,
+    ) -> Option<Rejection> {
+        let nonce = request.response_nonce.parse().ok();
+        let replied = self.in_flight.take_if(|batch| Some(batch.nonce) == nonce);
+        let rejection = (replied.zip(request.error_detail.as_ref()))
+            .and_then(|(batch, error)| self.reject(kind, &batch, &error.message));
+
+        for name in &request.resource_names_unsubscribe {
+            let slot = self.slot(name);
+            (slot.is_subscribed, slot.sent) = (false, None);
+            if !slot.is_in_use() {
+                self.slots.remove(name.as_str());
+            }
+        }
+        let names = &request.resource_names_subscribe;
+        for name in names {
+            let slot = self.slot(name);
+            (slot.is_subscribed, slot.sent) = (true, None);
+        }
+        let is_first = !std::mem::replace(&mut self.is_started, true);
+        if matches!(kind, Kind::Cluster | Kind::Listener) {
+            self.is_wildcard |= is_first && names.is_empty();
+            self.is_wildcard |= names.iter().any(|name| name == "*");
+        }
+        if is_first {
+            self.is_answered = !request.initial_resource_versions.is_empty();
+            for (name, version) in &request.initial_resource_versions {
+                self.slot(name).sent = Some(match kind {
+                    // The proxy may have a cluster that waits for them.
+                    Kind::Endpoints => OUTDATED,
+                    _ => u128::from_str_radix(version, 16).unwrap_or(OUTDATED),
+                });
+            }
+        }
+        rejection
+    }
+
+    /// Envoy may have applied all, some or none of a response that it rejects.
+    fn reject(&mut self, kind: Kind, batch: &Batch, message: &str) -> Option<Rejection> {
+        let Batch { resources, .. } = batch;
+        if self.is_wildcard && !resources.is_empty() {
+            for name in &batch.removed {
+                self.slot(name).sent = Some(OUTDATED);
+            }
+        }
+        let mut has_fallback = false;
+        for resource in resources {
+            let Some(slot) = self.slots.get_mut(&resource.name) else {
+                continue;
+            };
+            let is_current = |wanted: &Arc<Resource>| {
+                let mut versions = [wanted].into_iter().chain(&wanted.fallback);
+                versions.any(|one| one.version == resource.version)
+            };
+            slot.outdate();
+            if slot.wanted.as_ref().is_some_and(is_current) {
+                has_fallback = resource.fallback.is_some();
+                slot.trouble = Some(match (resources.len(), has_fallback) {
+                    (1, true) => Trouble::Replaced,
+                    (1, false) => Trouble::Rejected,
+                    _ => Trouble::Suspected,
+                });
+            }
+        }
+        (resources.len() < 2).then(|| Rejection {
+            kind,
+            name: (resources.first().map(|one| one.name.clone())).unwrap_or_default(),
+            message: message.to_owned(),
+            has_fallback,
+        })
+    }
+}
