@@ -50,13 +50,14 @@ impl Node {
         deadline: Instant,
     ) -> Result<Answer, Error> {
         let (servers, forwarded) = self.next_servers(datacenter)?;
+        let sender = self.without_local_token();
         for server in servers {
             let request = Request::InDatacenter {
                 datacenter: datacenter.to_owned(),
                 forwarded,
                 request: Box::new(request()),
             };
-            let answered = self.try_ask(server, &request, deadline).await;
+            let answered = sender.try_ask(server, &request, deadline).await;
             if let Some(wan) = &self.inner.wan {
                 // A server without a leader may be cut off from the others.
                 let is_usable = !matches!(answered, None | Some(Response(Err(Error::NoLeader))));

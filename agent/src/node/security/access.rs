@@ -283,6 +283,19 @@ impl Node {
         }
     }
 
+    /// A handle for another datacenter, which does not know local tokens: the anonymous token takes their place.
+    pub(in crate::node) fn without_local_token(&self) -> Self {
+        let (Some(server), Caller::Token(secret)) = (&self.inner.server, &self.caller) else {
+            return self.clone();
+        };
+        let token = server.shared.load().acl().token_of(secret);
+        let now_ms = self.inner.env.clock.unix_ms();
+        match token.is_some_and(|token| token.local && !token.is_expired(now_ms)) {
+            true => self.with_caller(Caller::Token("".into())),
+            false => self.clone(),
+        }
+    }
+
     /// Wraps a request with the caller's token before it is sent to a server; `None` if it is sent as it is.
     pub(in crate::node) fn with_caller_token(&self, request: &Request) -> Option<Request> {
         match (&self.caller, request) {

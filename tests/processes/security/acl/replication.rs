@@ -202,6 +202,9 @@ fn policies_roles_and_tokens_are_replicated_and_local_tokens_stay() {
     let local = json_of(&put(&client, "/v1/acl/token", MANAGEMENT_TOKEN, &local));
     let (here, accessor) = (text(&local, "SecretID"), text(&local, "AccessorID"));
     assert_eq!(read_self(&primary, &here).text(), "ACL not found");
+    // In a request that is forwarded, the anonymous token takes its place.
+    let forwarded = put(&client, "/v1/kv/team/a?dc=dc1", &here, &json!(1)).text();
+    assert!(forwarded.contains("anonymous token lacks"), "{forwarded}");
     assert_eq!(
         put(&secondary, "/v1/kv/team/a", &here, &json!(1)).status,
         200
