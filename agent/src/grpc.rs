@@ -48,7 +48,7 @@ impl Server {
     ) -> Arc<Self> {
         Arc::new(Self {
             usage: Usage::new(&metrics),
-            mesh: ControlPlane::new(node.clone(), metrics),
+            mesh: ControlPlane::new(node.clone(), metrics, shutdown.clone()),
             node,
             dns,
             shutdown,

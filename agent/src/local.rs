@@ -391,6 +391,12 @@ impl Local {
         self.table().services.get(id).cloned()
     }
 
+    /// The token with which a service is written to the catalog.
+    pub fn token_of_service(&self, id: &str) -> Option<CatalogToken> {
+        let table = self.table();
+        Some(table.token_of_service(table.services.get(id)?))
+    }
+
     /// All checks by id.
     pub fn checks(&self) -> BTreeMap<String, LocalCheck> {
         self.table().checks.clone()

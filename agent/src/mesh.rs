@@ -1,12 +1,15 @@
 //! The control plane for Envoy: reads what each connected proxy depends on, and sends it its resources.
 //!
-//! `agent_xds` decides what those are. `session` drives one stream. `watches` shares blocking queries among all streams,
-//! and `read` runs them. docs/internals/mesh.md gives the reasons.
+//! `agent_xds` decides what those are. `session` drives one stream, and `proxy` builds its configuration. `watches` shares
+//! blocking queries among all streams, and `read` runs them. docs/internals/mesh.md gives the reasons.
 
 mod inputs;
 mod prepared_query;
+mod proxy;
 mod read;
 mod session;
+mod standby;
+mod status;
 mod watches;
 
 use std::sync::Arc;
@@ -14,6 +17,7 @@ use std::sync::atomic::AtomicUsize;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use crate::metrics::Metrics;
@@ -21,24 +25,27 @@ use crate::node::Node;
 use agent_xds::Encoder;
 use agent_xds::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use session::Session;
+use standby::Standby;
 use watches::Watches;
 
-/// What all streams of an agent share. It does nothing while no proxy is connected.
+/// What all streams of an agent share. It does nothing until a proxy connects.
 pub(crate) struct ControlPlane {
     node: Node,
     metrics: Arc<Metrics>,
     watches: Arc<Watches>,
     encoder: Encoder,
+    standby: Standby,
     streams: AtomicUsize,
 }
 
 impl ControlPlane {
-    pub(crate) fn new(node: Node, metrics: Arc<Metrics>) -> Arc<Self> {
+    pub(crate) fn new(node: Node, metrics: Arc<Metrics>, shutdown: CancellationToken) -> Arc<Self> {
         Arc::new(Self {
             watches: Watches::new(node.clone()),
             node,
             metrics,
             encoder: Encoder::default(),
+            standby: Standby::new(shutdown),
             streams: AtomicUsize::new(0),
         })
     }

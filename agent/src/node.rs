@@ -6,6 +6,7 @@ mod health;
 mod limits;
 mod local;
 mod membership;
+mod proxies;
 mod route;
 mod security;
 mod start;
@@ -30,6 +31,7 @@ pub use health::leadership::{Obstacle, ObstacleKind};
 pub(crate) use health::liveness::VitalTask;
 pub use health::observations::ClusterObservations;
 pub use local::ReloadError;
+pub(crate) use proxies::OpenStream;
 pub use route::CacheControl;
 pub use route::found::{Found, Version};
 pub use route::snapshot::Snapshot;
@@ -106,6 +108,8 @@ struct Inner {
     forwarded: route::ForwardedReads,
     /// Cache of service certificates that this agent requested.
     leaves: crate::ca::LeafCache,
+    /// The status of proxies.
+    proxies: proxies::Proxies,
     /// Why an `auto_encrypt` client has no certificate yet.
     certificate_error: arc_swap::ArcSwapOption<String>,
     /// What the watchdog has found stuck.

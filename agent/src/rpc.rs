@@ -3,6 +3,7 @@
 mod cluster;
 mod error;
 mod grpc_status;
+mod proxies;
 mod read;
 mod state_check;
 
@@ -18,6 +19,7 @@ pub use cluster::{
     ClusterHealth, Datacenter, PeerRef, PoolKeys, RaftServer, ServerHealth, ServerStatus,
 };
 pub use error::Error;
+pub use proxies::{ProxyList, ProxyRejection, ProxyState, ProxyStatus};
 pub use read::{Consistency, ReadOptions, Reply};
 pub use state_check::{
     Finding, Findings, HashAnswer, ServerState, StateHash, StateReport, StateRequest, Verdict,
@@ -146,6 +148,18 @@ pub enum Request {
         /// Whether to count the catalog. Only that needs a token, which a server without data cannot resolve.
         catalog: bool,
     },
+    /// Returns the status of the proxies.
+    Proxies {
+        /// Whether the receiver adds what the other servers know.
+        all_servers: bool,
+    },
+    /// Gives a server the status of the proxies that a client serves.
+    ReportProxies {
+        /// Node name of the client.
+        agent: String,
+        /// All of its proxies.
+        proxies: Vec<ProxyStatus>,
+    },
 }
 
 /// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
@@ -220,6 +234,8 @@ pub enum Answer {
     StateFindings(Findings),
     /// To [`Request::Status`].
     Status(Box<ServerStatus>),
+    /// To [`Request::Proxies`].
+    Proxies(ProxyList),
 }
 
 /// The response to a [`Request`] on the wire.
@@ -280,6 +296,7 @@ impl Request {
             Request::Read(query, _) => {
                 query.is_of_many() || matches!(query, Query::Txn(_) | Query::AddressOwners { .. })
             }
+            Request::Proxies { .. } => true,
             Request::WithToken { request, .. } | Request::InDatacenter { request, .. } => {
                 request.is_read_of_many()
             }

@@ -1,7 +1,7 @@
 //! The token of a proxy.
 
 use serde_json::{Value, json};
-use tests::{Api, Mesh};
+use tests::{Api, Backend, Client, Mesh};
 
 use crate::common::{rotate_ca, serials, unless_consul, upstreams, wait_until};
 
@@ -97,4 +97,59 @@ fn each_proxy_gets_the_instances_that_its_token_may_read() {
         wide.port(9000).wait_for_all("/", &["closed"]);
         narrow.port(9000).wait_for_all("/", &["on-b"]);
     }
+}
+
+/// Nomad registers a gateway with its own token, and gives Envoy a service identity.
+#[test]
+fn a_local_proxy_reads_with_the_token_of_its_registration_what_its_own_cannot() {
+    let mut mesh = Mesh::with_acls();
+    let agent = mesh.start_server();
+    let legacy = Backend::start("legacy", (mesh.new_ip(), 8080).into());
+    let service = json!({"Service": "legacy", "Address": legacy.address.ip(), "Port": 8080});
+    let outside = json!({"Node": "outside", "Address": agent.ip, "Service": service});
+    agent.call("PUT", "catalog/register", &outside);
+    agent.entry(
+        json!({"Kind": "terminating-gateway", "Name": "exit", "Services": [{"Name": "legacy"}]}),
+    );
+    agent.intentions("legacy", json!([{"Name": "web", "Action": "allow"}]));
+    let ip = mesh.new_ip();
+    agent.register(
+        json!({"Kind": "terminating-gateway", "Name": "exit", "Address": ip, "Port": 8443}),
+    );
+    let own = holder(&agent, &agent.new_token("exit", &write_rules("exit")));
+    let _gateway = mesh.envoy(&own, ip, &["-gateway", "terminating", "-proxy-id", "exit"]);
+    let web = mesh.instance(&agent, "web", "web", upstreams(&["legacy"]));
+    web.port(9000).wait_for("/", "legacy");
+}
+
+#[test]
+fn a_sidecar_restarts_while_the_servers_are_down_but_only_with_a_known_token() {
+    let mut mesh = Mesh::with_acls();
+    let server = mesh.start_server();
+    let settings = json!({
+        "retry_join": [server.ip], "acl": {"token_ttl": "100ms"}, "performance": {"rpc_hold_timeout": "50ms"},
+    });
+    let client = mesh.start_agent("B", settings);
+    mesh.cluster["B"].wait_for_leader();
+    server.intentions("api", json!([{"Name": "web", "Action": "allow"}]));
+    let own = holder(
+        &client,
+        &server.new_token("web", &format!("{READ_ALL} {}", write_rules("web"))),
+    );
+    let reader = holder(&client, &server.new_token("reader", READ_ALL));
+    let _api = mesh.instance(&client, "api", "api", json!({}));
+    let (ip, _backend) = mesh.register(&own, "web", "web", upstreams(&["api"]));
+    let start = |mesh: &Mesh, agent: &Api| mesh.envoy(agent, ip, &["-sidecar-for", "web"]);
+    let (first, upstream) = (start(&mesh, &own), Client::to((ip, 9000).into()));
+    upstream.wait_for("/", "api");
+    reader.get("agent/services");
+
+    mesh.cluster["A"].kill();
+    drop(first);
+    let weak = start(&mesh, &reader);
+    weak.wait_for_line(PERMISSION_DENIED);
+    assert_eq!(serials(&weak), [""; 0]);
+    drop(weak);
+    let _second = start(&mesh, &own);
+    upstream.wait_for("/", "api");
 }

@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
+use jiff::Timestamp;
+
 use super::read::{Observation, Topic};
-use super::watches::{Audience, Subscriber, Subscription, Watches};
+use super::watches::{Audience, Subscriber, Subscription, Trouble, Watches};
 use agent_acl::SharedResolvedToken;
+use agent_client::tls::pem;
 use agent_xds::{Fact, Facts, Need};
 
 /// The subscriptions of a stream.
@@ -14,12 +17,15 @@ pub(super) struct Inputs {
     pub(super) subscriber: Arc<Subscriber>,
     /// The permissions of the stream's token; `None` without ACLs.
     holder: Option<SharedResolvedToken>,
+    /// The secret of the token that has registered a local proxy.
+    registrant: Option<Arc<str>>,
     all: BTreeMap<Arc<Topic>, Input>,
 }
 
 struct Input {
     subscription: Subscription,
     seen: Option<Arc<Observation>>,
+    trouble: Option<Trouble>,
 }
 
 /// What has changed since the last look.
@@ -29,6 +35,8 @@ pub(super) struct Changes {
     pub(super) config: bool,
     /// Instances of which only the endpoints differ.
     pub(super) endpoints: BTreeSet<Arc<Topic>>,
+    /// What ACLs have begun to hide.
+    pub(super) hidden: Vec<Arc<str>>,
 }
 
 impl Inputs {
@@ -37,16 +45,29 @@ impl Inputs {
             watches,
             subscriber,
             holder: None,
+            registrant: None,
             all: BTreeMap::new(),
         }
     }
 
-    /// Moves to the watches that these permissions allow. Returns whether one has changed.
-    pub(super) fn set_holder(&mut self, holder: Option<SharedResolvedToken>) -> bool {
+    pub(super) fn holder(&self) -> Option<&SharedResolvedToken> {
+        self.holder.as_ref()
+    }
+
+    /// Moves to the watches that these tokens allow. Returns whether one has changed.
+    pub(super) fn set_tokens(
+        &mut self,
+        holder: Option<SharedResolvedToken>,
+        registrant: Option<String>,
+    ) -> bool {
+        let is_same_registrant = self.registrant.as_deref() == registrant.as_deref();
+        if !is_same_registrant {
+            self.registrant = registrant.map(Arc::from);
+        }
         let before = std::mem::replace(&mut self.holder, holder);
         let is_same =
             |now: &SharedResolvedToken| before.is_some_and(|old| old.has_permissions_of(now));
-        if self.holder.as_ref().is_none_or(is_same) {
+        if is_same_registrant && self.holder.as_ref().is_none_or(is_same) {
             return false;
         }
         let moved = self
@@ -79,7 +100,14 @@ impl Inputs {
         let mut changes = Changes::default();
         let (mut has_arrived, mut is_missing) = (false, false);
         for (topic, input) in &mut self.all {
-            let Some(latest) = input.subscription.latest() else {
+            let (latest, trouble) = input.subscription.latest();
+            if let Some(Trouble::SomeHidden(text) | Trouble::AllHidden(text)) = &trouble
+                && trouble != input.trouble
+            {
+                changes.hidden.push(text.clone());
+            }
+            input.trouble = trouble;
+            let Some(latest) = latest else {
                 is_missing |= matches!(**topic, Topic::Need(_));
                 continue;
             };
@@ -115,19 +143,54 @@ impl Inputs {
         self.all.get(topic)?.seen.as_deref()
     }
 
+    /// What is wrong with the watches.
+    pub(super) fn troubles(&self) -> impl Iterator<Item = &Trouble> {
+        self.all.values().filter_map(|input| input.trouble.as_ref())
+    }
+
+    /// Says what an incomplete configuration waits for.
+    pub(super) fn awaited(&self) -> String {
+        let unread = self.all.iter().find(|(_, input)| input.seen.is_none());
+        match unread {
+            Some((topic, _)) => format!("its agent waits for {topic}"),
+            None => "its agent cannot build its configuration".to_owned(),
+        }
+    }
+
+    /// The end of the certificate that expires first.
+    pub(super) fn first_certificate_end(&self) -> Option<Timestamp> {
+        let ends = self
+            .all
+            .values()
+            .filter_map(|input| match input.seen.as_deref()? {
+                Observation::Fact(Fact::Leaf { certificate, .. }) => {
+                    pem::validity(certificate).ok()
+                }
+                _ => None,
+            });
+        Timestamp::from_second(ends.map(|validity| validity.ends).min()?).ok()
+    }
+
     fn join(&mut self, topic: Arc<Topic>) {
         let audience = self.audience(&topic);
         let subscription = self.watches.subscribe(topic, audience, &self.subscriber);
         // The watch's own copy of the topic is shared by all its subscribers.
-        let (topic, seen) = (subscription.topic().clone(), None);
-        self.all.insert(topic, Input { subscription, seen });
+        let topic = subscription.topic().clone();
+        let input = Input {
+            subscription,
+            seen: None,
+            trouble: None,
+        };
+        self.all.insert(topic, input);
     }
 
     fn audience(&self, topic: &Topic) -> Audience {
         let node = &self.subscriber.node;
         match &self.holder {
             Some(holder) if !topic.is_whole_for(holder, &node.config().datacenter) => {
-                Audience::Token(node.secret().into())
+                let own: Arc<str> = node.secret().into();
+                let registrant = self.registrant.clone().filter(|secret| *secret != own);
+                Audience::Tokens { own, registrant }
             }
             _ => Audience::Shared,
         }

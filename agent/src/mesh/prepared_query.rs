@@ -6,6 +6,7 @@ use futures::FutureExt as _;
 use futures::future::select_all;
 use tokio::time::timeout;
 
+use super::read::Visibility;
 use crate::node::{Error, Node, ReadOptions};
 use crate::prepared::{self, Authority, Outcome};
 use crate::rpc::Reply;
@@ -22,6 +23,8 @@ pub(super) struct Execution {
     reads: Vec<(Node, Query, u64)>,
     /// Whether the last result came from a datacenter of the failover.
     has_failed_over: bool,
+    /// Of the last answer that it has read.
+    pub(super) visibility: Visibility,
 }
 
 impl Execution {
@@ -56,6 +59,7 @@ impl Execution {
             node,
             datacenter,
             reads: &mut self.reads,
+            visibility: &mut self.visibility,
         };
         let mut executed = match prepared::execute(&mut reader, name, true).await? {
             Outcome::Executed(executed) => executed,
@@ -93,6 +97,7 @@ struct Recorder<'a> {
     node: &'a Node,
     datacenter: &'a str,
     reads: &'a mut Vec<(Node, Query, u64)>,
+    visibility: &'a mut Visibility,
 }
 
 impl prepared::Reader for Recorder<'_> {
@@ -122,6 +127,7 @@ impl prepared::Reader for Recorder<'_> {
             node = node.for_datacenter(datacenter);
         }
         let reply = node.read(query.clone(), ReadOptions::default()).await?;
+        *self.visibility = Visibility::of(&reply);
         self.reads.push((node, query, reply.index));
         Ok(reply)
     }

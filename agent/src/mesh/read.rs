@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::prepared_query::Execution;
 use crate::ca::{self, spiffe};
 use crate::http::HealthView;
-use crate::node::{Error, LeafWatch, Node, ReadOptions};
+use crate::node::{Error, LeafWatch, Node, ReadOptions, Reply};
 use agent_acl::{Access, ResolvedToken, Resource};
 use agent_env::with_jitter;
 use agent_state::entries::binding::{HTTP_ROUTE, TCP_ROUTE};
@@ -66,8 +66,34 @@ pub(super) struct Blocking {
     index: u64,
     /// Whether an answer that ACLs have filtered is an error, because other tokens wait for it.
     is_shared: bool,
-    /// Whether ACLs have removed something from the last answer.
-    is_filtered: bool,
+    /// Of the last answer.
+    visibility: Visibility,
+}
+
+/// How much of an answer ACLs have left.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Visibility {
+    #[default]
+    All,
+    Some,
+    None,
+}
+
+impl Visibility {
+    pub(super) fn of(reply: &Reply) -> Self {
+        let is_empty = match &reply.answer {
+            Answer::ServiceHealth(rows) => rows.is_empty(),
+            Answer::Services(names) => names.is_empty(),
+            Answer::GatewayServices(rows) => rows.is_empty(),
+            Answer::Entries(rows) => rows.is_empty(),
+            _ => false,
+        };
+        match (reply.filtered, is_empty) {
+            (false, _) => Self::All,
+            (true, false) => Self::Some,
+            (true, true) => Self::None,
+        }
+    }
 }
 
 impl Topic {
@@ -82,6 +108,33 @@ impl Topic {
 
     pub(super) fn is_remote(&self, own_datacenter: &str) -> bool {
         self.datacenter().is_some_and(|name| name != own_datacenter)
+    }
+
+    /// Says that ACLs have filtered the answer, and which permission it needs; `None` if that does not matter.
+    pub(super) fn hidden(&self, is_remote: bool) -> Option<String> {
+        let Self::Need(need) = self else {
+            return None;
+        };
+        let permission = match need {
+            Need::Instances(of) => match of.source {
+                Source::Mesh => format!(
+                    "service:read on {:?} and on its proxies, and node:read on their nodes",
+                    of.name
+                ),
+                Source::Service | Source::MeshGateway | Source::PreparedQuery => {
+                    "service:read on them, and node:read on their nodes".to_owned()
+                }
+            },
+            Need::Entries(_) => "mesh:read".to_owned(),
+            _ => "service:read on them".to_owned(),
+        };
+        let there = match is_remote {
+            true => ". In another datacenter, the anonymous token takes the place of a local one",
+            false => "",
+        };
+        Some(format!(
+            "ACLs hide {self}: the token needs {permission}{there}"
+        ))
     }
 
     /// Whether a token gets the same answer as one that may read everything.
@@ -156,7 +209,7 @@ impl Blocking {
         if reply.index == min_index {
             sleep(UNCHANGED_PAUSE).await;
         }
-        (self.index, self.is_filtered) = (reply.index, reply.filtered);
+        (self.index, self.visibility) = (reply.index, Visibility::of(&reply));
         Ok(reply.answer)
     }
 }
@@ -171,6 +224,14 @@ impl Reader {
             },
             leaf: None,
             prepared_query: None,
+        }
+    }
+
+    /// Of the last observation.
+    pub(super) fn visibility(&self) -> Visibility {
+        match &self.prepared_query {
+            Some(execution) => execution.visibility,
+            None => self.query.visibility,
         }
     }
 
@@ -204,9 +265,11 @@ impl Reader {
         if let Some(query) = query_of(need) {
             let answer = self.query.next(node, &query).await?;
             return match need {
-                Need::Entries(kind) if self.query.is_filtered => Ok(Fact::Unavailable(format!(
-                    "cannot read the {kind} entries: give the token the permission mesh:read"
-                ))),
+                Need::Entries(kind) if self.query.visibility != Visibility::All => {
+                    Ok(Fact::Unavailable(format!(
+                        "cannot read the {kind} entries: give the token the permission mesh:read"
+                    )))
+                }
                 _ => fact_of(need, answer),
             };
         }

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::read::{Observation, Reader, Topic};
+use super::read::{Observation, Reader, Topic, Visibility};
 use crate::node::{Error, Node};
 use agent_env::Backoff;
 use agent_xds::Fact;
@@ -33,7 +33,7 @@ pub(super) struct Watches {
 
 /// A stream, as watches know it.
 pub(super) struct Subscriber {
-    id: u64,
+    pub(super) id: u64,
     /// A handle with the stream's token.
     pub(super) node: Node,
     /// Notified when one of its watches has a new observation.
@@ -52,8 +52,22 @@ pub(super) struct Subscription {
 pub(super) enum Audience {
     /// All whose tokens may read the whole answer.
     Shared,
-    /// Streams with this token, for which the servers may filter the answer.
-    Token(Arc<str>),
+    /// Streams with these secrets, for which the servers may filter the answer.
+    Tokens {
+        own: Arc<str>,
+        /// Of the token that has registered a local proxy. It is used if only it gets the whole answer.
+        registrant: Option<Arc<str>>,
+    },
+}
+
+/// Why a watch has no complete and current answer. Each has a sentence for people.
+#[derive(Clone, PartialEq)]
+pub(super) enum Trouble {
+    /// The last read has failed.
+    Failing(Arc<str>),
+    Denied(Arc<str>),
+    SomeHidden(Arc<str>),
+    AllHidden(Arc<str>),
 }
 
 type Key = (Arc<Topic>, Audience);
@@ -72,6 +86,7 @@ struct Watch {
 #[derive(Default)]
 struct State {
     latest: Option<Arc<Observation>>,
+    trouble: Option<Trouble>,
     subscribers: BTreeMap<u64, Arc<Subscriber>>,
     /// The subscriber whose token the reads use.
     reader: u64,
@@ -144,9 +159,10 @@ impl Subscription {
         &self.watch.audience
     }
 
-    /// The latest observation; `None` before the first.
-    pub(super) fn latest(&self) -> Option<Arc<Observation>> {
-        lock(&self.watch.state).latest.clone()
+    /// The latest observation, if there is one yet, and what is wrong with it.
+    pub(super) fn latest(&self) -> (Option<Arc<Observation>>, Option<Trouble>) {
+        let state = lock(&self.watch.state);
+        (state.latest.clone(), state.trouble.clone())
     }
 }
 
@@ -167,12 +183,12 @@ impl Drop for Subscription {
 impl Watch {
     /// Publishes each new observation. While no server answers, the last one stays.
     async fn run(self: Arc<Self>) {
-        let mut reader = Reader::new(self.topic.clone(), self.audience == Audience::Shared);
+        let (mut reader, mut uses_registrant) = (self.new_reader(), false);
         let (mut pauses, mut failures) = (PAUSES, 0);
         while let Some(node) = self.reader() {
             let is_remote = self.topic.is_remote(&node.config().datacenter);
             let result = {
-                let mut next = pin!(reader.next(&node));
+                let mut next = pin!(self.read(&mut reader, &mut uses_registrant, &node));
                 loop {
                     tokio::select! {
                         result = &mut next => break Some(result),
@@ -187,11 +203,22 @@ impl Watch {
                 None => continue,
                 Some(Ok(observation)) => {
                     (pauses, failures) = (PAUSES, 0);
+                    let hidden = || self.topic.hidden(is_remote).map(Arc::from);
+                    self.set_trouble(match reader.visibility() {
+                        Visibility::All => None,
+                        Visibility::Some => hidden().map(Trouble::SomeHidden),
+                        Visibility::None => hidden().map(Trouble::AllHidden),
+                    });
                     self.publish(observation);
                     continue;
                 }
                 Some(Err(error)) => error,
             };
+            let text = format!("cannot read {}: {error}", self.topic).into();
+            self.set_trouble(Some(match self.is_final(&error) {
+                true => Trouble::Denied(text),
+                false => Trouble::Failing(text),
+            }));
             if self.is_final(&error) || is_remote && !self.has_answer() {
                 self.publish_unavailable(&error.to_string());
             }
@@ -208,6 +235,49 @@ impl Watch {
             lock(&self.state).reader += 1;
             sleep(pauses.next_pause(&*node.env().random)).await;
         }
+    }
+
+    fn new_reader(&self) -> Reader {
+        Reader::new(self.topic.clone(), self.audience == Audience::Shared)
+    }
+
+    /// The next observation: with the proxy's token, or with that of its registration if only that one sees everything.
+    async fn read(
+        &self,
+        reader: &mut Reader,
+        uses_registrant: &mut bool,
+        node: &Node,
+    ) -> Result<Observation, Error> {
+        let Audience::Tokens {
+            registrant: Some(secret),
+            ..
+        } = &self.audience
+        else {
+            return reader.next(node).await;
+        };
+        let is_restricted = |result: &Result<_, Error>, reader: &Reader| match result {
+            Ok(_) => reader.visibility() != Visibility::All,
+            Err(error) => matches!(error, Error::Denied(_)),
+        };
+        let registrant = node.with_token(secret);
+        if *uses_registrant {
+            let result = Box::pin(reader.next(&registrant)).await;
+            if !is_restricted(&result, reader) {
+                return result;
+            }
+            (*reader, *uses_registrant) = (self.new_reader(), false);
+        }
+        let own = Box::pin(reader.next(node)).await;
+        if !is_restricted(&own, reader) {
+            return own;
+        }
+        let mut second = self.new_reader();
+        let result = Box::pin(second.next(&registrant)).await;
+        if is_restricted(&result, &second) {
+            return own;
+        }
+        (*reader, *uses_registrant) = (second, true);
+        result
     }
 
     /// A handle with the token of a subscriber.
@@ -239,6 +309,14 @@ impl Watch {
         self.publish(Observation::Fact(Fact::Unavailable(why)));
     }
 
+    fn set_trouble(&self, trouble: Option<Trouble>) {
+        let mut state = lock(&self.state);
+        if state.trouble != trouble {
+            state.trouble = trouble;
+            state.notify();
+        }
+    }
+
     fn publish(&self, observation: Observation) {
         // Compared without the lock, because it may be large. Only this task publishes.
         let latest = lock(&self.state).latest.clone();
@@ -247,7 +325,13 @@ impl Watch {
         }
         let mut state = lock(&self.state);
         state.latest = Some(Arc::new(observation));
-        for subscriber in state.subscribers.values() {
+        state.notify();
+    }
+}
+
+impl State {
+    fn notify(&self) {
+        for subscriber in self.subscribers.values() {
             subscriber.changed.notify_one();
         }
     }

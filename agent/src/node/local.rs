@@ -75,6 +75,21 @@ impl Node {
         }
     }
 
+    /// The secret of the token that has registered a service with this agent.
+    pub(crate) fn registration_secret(&self, id: &str) -> Option<String> {
+        let token = self.local().token_of_service(id)?;
+        Some(self.with_catalog_token(&token).secret())
+    }
+
+    fn with_catalog_token(&self, token: &CatalogToken) -> Self {
+        match token {
+            CatalogToken::Agent => self.with_agent_token(),
+            CatalogToken::Files => self.with_config_file_token(),
+            CatalogToken::Default => self.with_token(""),
+            CatalogToken::Explicit(secret) => self.with_token(&secret.0),
+        }
+    }
+
     /// The node's metadata: that of the configuration, and the keys that the agent adds.
     pub fn meta(&self) -> BTreeMap<String, String> {
         self.local().node().meta.clone().into_iter().collect()
@@ -92,12 +107,7 @@ impl Servers for Node {
         name: &CatalogToken,
         command: Command,
     ) -> BoxFuture<'_, Result<Outcome, Error>> {
-        let own = match name {
-            CatalogToken::Agent => self.with_agent_token(),
-            CatalogToken::Files => self.with_config_file_token(),
-            CatalogToken::Default => self.with_token(""),
-            CatalogToken::Explicit(secret) => self.with_token(&secret.0),
-        };
+        let own = self.with_catalog_token(name);
         async move { own.propose(command).await }.boxed()
     }
 

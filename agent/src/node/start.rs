@@ -189,6 +189,7 @@ pub(super) async fn start_speaking(
             rates,
             forwarded: super::route::ForwardedReads::default(),
             leaves: crate::ca::LeafCache::default(),
+            proxies: super::proxies::Proxies::default(),
             certificate_error: arc_swap::ArcSwapOption::default(),
             stuck: arc_swap::ArcSwapOption::default(),
             server,
@@ -255,6 +256,9 @@ pub(super) async fn start_speaking(
     }
     if node.config().auto_encrypt.allow_tls {
         node.spawn(follow_mesh_roots(node.clone()));
+    }
+    if !node.is_server() {
+        node.spawn(super::proxies::report_proxies(node.clone()));
     }
     if !node.config().disable_coordinates {
         node.spawn(send_coordinate(node.clone()));

@@ -57,8 +57,9 @@ pub use autopilot::Autopilot;
 pub use ca::{CaCommand, CaConfig, CaRoot, CaRoots, HIDDEN};
 pub use canonical::{ACL_TABLE, CANONICAL_VERSION};
 pub use catalog::{
-    Check, CheckStatus, Mesh, Node, NodeInfo, PREFETCH_ROWS, Prefetch, SERF_HEALTH, Service,
-    ServiceAddress, ServiceHealth, ServiceNode, ServicesOfNode, SmallMap, Weights, prefetch,
+    Check, CheckStatus, Mesh, Node, NodeInfo, PREFETCH_ROWS, Prefetch, RegisteredProxy,
+    SERF_HEALTH, Service, ServiceAddress, ServiceHealth, ServiceNode, ServicesOfNode, SmallMap,
+    Weights, prefetch,
 };
 pub use clone::CloneOrigin;
 pub use command::{

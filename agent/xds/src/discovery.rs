@@ -1,6 +1,7 @@
 //! The messages of Envoy's incremental discovery protocol (delta xDS), with the fields that this control plane uses.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use bytes::Bytes;
 use prost::Message;
@@ -73,7 +74,7 @@ pub struct BuildVersion {
     pub version: Option<SemanticVersion>,
 }
 
-/// A version of Envoy, without its patch level.
+/// A version of Envoy.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub struct SemanticVersion {
     /// The first number.
@@ -82,17 +83,32 @@ pub struct SemanticVersion {
     /// The second number.
     #[prost(uint32, tag = "2")]
     pub minor: u32,
+    /// The third number.
+    #[prost(uint32, tag = "3")]
+    pub patch: u32,
+}
+
+impl fmt::Display for SemanticVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}", self.major, self.minor, self.patch)
+    }
 }
 
 impl SemanticVersion {
-    /// The oldest of [`ENVOY_VERSIONS`](crate::ENVOY_VERSIONS).
+    /// The first release of the minor version in a text such as `1.36.2`.
+    pub fn minor_of(text: &str) -> Option<Self> {
+        let mut numbers = text.split('.').map_while(|number| number.parse().ok());
+        Some(Self {
+            major: numbers.next()?,
+            minor: numbers.next()?,
+            patch: 0,
+        })
+    }
+
+    /// The same of the oldest of [`ENVOY_VERSIONS`](crate::ENVOY_VERSIONS).
     pub fn oldest_supported() -> Self {
         let [.., oldest] = crate::ENVOY_VERSIONS;
-        let mut numbers = oldest.split('.').map_while(|number| number.parse().ok());
-        Self {
-            major: numbers.next().unwrap_or_default(),
-            minor: numbers.next().unwrap_or_default(),
-        }
+        Self::minor_of(oldest).unwrap_or_default()
     }
 }
 

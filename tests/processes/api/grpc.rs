@@ -408,6 +408,26 @@ fn grpc_over_tls_verifies_clients_and_drops_them_with_their_ca() {
 }
 
 #[test]
+fn an_old_envoy_is_served_with_a_warning() {
+    let cluster = server("");
+    let gateway = json!({"Kind": "mesh-gateway", "Name": "gate", "Port": 8443});
+    put(&cluster["A"], "/v1/agent/service/register", &gateway);
+    let version = Message::default()
+        .with_number(1, 1)
+        .with_number(2, 35)
+        .with_number(3, 4);
+    let build = Message::default().with(1, version.0);
+    let node = Message::default().with(1, "gate").with(8, build.0);
+    let request = Message::default()
+        .with(1, node.0)
+        .with(2, agent_xds::Kind::Cluster.type_url());
+    let client = Client::of(&cluster["A"]);
+    let mut responses = client.open(agent_xds::discovery::METHOD, "", &request);
+    assert_ne!(responses.next(), Err(code::INVALID_ARGUMENT));
+    cluster["A"].wait_for_line("Envoy 1.35.4 is older than the tested versions");
+}
+
+#[test]
 fn dev_mode_opens_the_grpc_port_if_it_is_free() {
     let mut cluster = Cluster::new();
     let _taken = TcpListener::bind((cluster["B"].ip, 8502)).expect("a free port");

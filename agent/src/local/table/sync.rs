@@ -215,7 +215,7 @@ impl Table {
     }
 
     /// The token for writes about a service.
-    pub(super) fn token_of_service(&self, own: &LocalService) -> CatalogToken {
+    pub(in crate::local) fn token_of_service(&self, own: &LocalService) -> CatalogToken {
         self.token_for(&own.token, own.source)
     }
 

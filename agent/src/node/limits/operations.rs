@@ -80,6 +80,8 @@ impl Operation {
             Request::VerifyState => exempt("Operator.RaftVerify"),
             Request::StateCheck { .. } => exempt("Internal.StateCheck"),
             Request::Status { .. } => exempt("Internal.ServerStatus"),
+            Request::ReportProxies { .. } => write("Internal.ReportProxies"),
+            Request::Proxies { .. } => read("Internal.ProxyStatus"),
             Request::Health => exempt("Operator.ServerHealth"),
             Request::RenewSession(_) => write("Session.Renew"),
             Request::Save { .. } | Request::SnapshotPiece { .. } => Self::SNAPSHOT,

@@ -122,6 +122,14 @@ impl Node {
                 .map(|found| Response(found.map(Answer::Datacenters)))
                 .boxed(),
             Request::Status { catalog } => self.answer_status(catalog).map(Response).boxed(),
+            Request::Proxies { all_servers } => self
+                .answer_proxies(server, all_servers)
+                .map(Response)
+                .boxed(),
+            Request::ReportProxies { agent, proxies } => {
+                self.keep_proxy_report(agent, proxies);
+                at_once(Ok(Answer::Done))
+            }
             Request::Fire(_) => at_once(Err(Error::Refused(
                 "agents fire events themselves within a datacenter".to_owned(),
             ))),

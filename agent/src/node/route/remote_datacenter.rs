@@ -207,6 +207,7 @@ impl Node {
                 node.keyring(op, own_only).await.map(Answer::Keyring)
             }
             Request::Status { catalog } => node.answer_status(catalog).await,
+            Request::Proxies { .. } => node.proxy_status().await.map(Answer::Proxies),
             Request::Fire(event) => node.fire(event).await.map(|()| Answer::Done),
             Request::Save { stale } => match node.save(stale).await {
                 Ok(saved) => self.hold_snapshot(saved),
@@ -258,6 +259,8 @@ pub(super) fn is_repeatable(request: &Request) -> bool {
         | Request::ReplicationStatus
         | Request::VerifyState
         | Request::Status { .. }
+        | Request::Proxies { .. }
+        | Request::ReportProxies { .. }
         | Request::Datacenters => true,
         Request::InDatacenter { request, .. } | Request::WithToken { request, .. } => {
             is_repeatable(request)

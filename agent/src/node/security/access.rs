@@ -682,7 +682,9 @@ impl Server {
             },
             // A snapshot contains all keys and tokens.
             Request::Save { .. } => need(Resource::Acl, "", Access::Write),
-            Request::UpdateCoordinate(node, _) => need(Resource::Node, node, Access::Write),
+            Request::UpdateCoordinate(node, _) | Request::ReportProxies { agent: node, .. } => {
+                need(Resource::Node, node, Access::Write)
+            }
             Request::Keyring { op, .. } => {
                 let access = match op {
                     KeyringOp::List => Access::Read,
@@ -711,6 +713,7 @@ impl Server {
             | Request::Release(_)
             | Request::Confirm(_)
             | Request::HasRoom
+            | Request::Proxies { .. }
             | Request::StateCheck { .. }
             | Request::Login(_)
             | Request::Oidc(_)

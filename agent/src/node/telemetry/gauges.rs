@@ -27,6 +27,7 @@ impl Node {
                 f64::from(u8::from(self.not_live().is_some())),
             ),
         ];
+        gauges.extend(self.proxy_gauges());
         let alarms = self.alarms();
         gauges.extend(AlarmKind::ALL.map(|kind| {
             let count = alarms.iter().filter(|alarm| alarm.kind == kind).count();
@@ -82,6 +83,9 @@ impl Server {
             gauges.push(("autopilot.healthy", healthy));
             let tolerance = health.failure_tolerance as f64;
             gauges.push(("autopilot.failure_tolerance", tolerance));
+            let store = self.shared.load();
+            let running = store.agentless_proxies().filter(|one| one.is_running);
+            gauges.push(("state.agentless_proxies", running.count() as f64));
         }
         gauges
     }

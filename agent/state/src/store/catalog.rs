@@ -5,6 +5,7 @@ mod checks;
 mod health_counts;
 mod lookups;
 mod prefetch;
+mod proxies;
 mod queries;
 mod session_checks;
 mod small_map;
@@ -12,6 +13,7 @@ mod table;
 mod types;
 
 pub use prefetch::{PREFETCH_ROWS, Prefetch, prefetch};
+pub use proxies::RegisteredProxy;
 pub use small_map::SmallMap;
 pub(super) use table::{Catalog, NodeDump, TableIndexes, Unhealthy};
 pub use types::{

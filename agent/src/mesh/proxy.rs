@@ -1,0 +1,462 @@
+//! One proxy: finds its registration, checks its token, and keeps its resources up to date.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tonic::Status;
+use uuid::Uuid;
+
+use super::ControlPlane;
+use super::inputs::{Changes, Inputs, WithoutWaiting};
+use super::read::{Observation, Topic};
+use super::session::until;
+use super::watches::Trouble;
+use crate::node::{Error, Node};
+use agent_acl::{Access, Resource};
+use agent_state::Service;
+use agent_xds::discovery::{self, SemanticVersion};
+use agent_xds::{Agent, Assignment, Config, ENVOY_VERSIONS, Stream};
+
+/// How long a stream waits for its first request, and for the registration of its proxy. Envoy then connects again.
+pub(super) const START_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// Shortest time between two checks of a token that nothing has asked for.
+const RECHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// How long a new configuration may wait for a fact before its intentions and certificates are sent without the rest.
+const STALL_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// A proxy, and what its configuration is built from.
+pub(super) struct Proxy {
+    plane: Arc<ControlPlane>,
+    id: String,
+    registry: Registry,
+    envoy_version: Option<SemanticVersion>,
+    inputs: Inputs,
+    /// What the configuration was built from.
+    built_for: Option<(Arc<Service>, Agent)>,
+    /// Whether a fact has changed since.
+    is_outdated: bool,
+    /// The endpoints of the last complete configuration, by cluster.
+    assignments: Vec<(Arc<str>, Assignment)>,
+    warnings: BTreeSet<String>,
+    /// Until the first configuration is complete.
+    started: Option<Instant>,
+    /// When the stream is looked at again without a cause.
+    next_check: Option<Instant>,
+    /// Since when the configuration of a running proxy waits for a fact.
+    stalled_since: Option<Instant>,
+    /// Whether no server has confirmed the token at the last check.
+    is_unconfirmed: bool,
+    /// The end of the first certificate in the last complete configuration.
+    certificate_expires_at: Option<Timestamp>,
+}
+
+/// What the status of a proxy shows of its inputs.
+#[derive(PartialEq)]
+pub(super) struct Findings {
+    /// Why the configuration may not be the current one.
+    pub(super) delay: Option<Arc<str>>,
+    pub(super) missing_permissions: Vec<Arc<str>>,
+    pub(super) certificate_expires_at: Option<Timestamp>,
+}
+
+/// Where a proxy is registered.
+enum Registry {
+    /// With this agent, whose changes this reports.
+    Agent(watch::Receiver<u64>),
+    /// In the catalog, on this node.
+    Catalog(String),
+}
+
+impl Proxy {
+    /// The proxy that Envoy names in its first request. `caller` has the token of the stream.
+    pub(super) fn new(
+        plane: Arc<ControlPlane>,
+        caller: Node,
+        envoy: &discovery::Node,
+        started: Instant,
+    ) -> Result<Self, Status> {
+        if !caller.config().connect.enabled {
+            return Err(Status::failed_precondition(
+                "the service mesh is disabled: set connect.enabled = true",
+            ));
+        }
+        if envoy.id.is_empty() {
+            return Err(Status::invalid_argument(
+                "node.id is missing: set it to the service ID of the proxy",
+            ));
+        }
+        let registry = match envoy.metadata("node_name") {
+            name if name.is_empty()
+                || name == caller.config().node_name
+                    && caller.local().service(&envoy.id).is_some() =>
+            {
+                Registry::Agent(caller.local().watch())
+            }
+            name => Registry::Catalog(name.to_owned()),
+        };
+        let subscriber = plane.watches.new_subscriber(caller);
+        subscriber.changed.notify_one();
+        Ok(Self {
+            inputs: Inputs::new(plane.watches.clone(), subscriber),
+            plane,
+            id: envoy.id.clone(),
+            registry,
+            envoy_version: envoy.version(),
+            built_for: None,
+            is_outdated: false,
+            assignments: Vec::new(),
+            warnings: BTreeSet::new(),
+            started: Some(started),
+            next_check: None,
+            stalled_since: None,
+            is_unconfirmed: false,
+            certificate_expires_at: None,
+        })
+    }
+
+    /// Its service ID.
+    pub(super) fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Tells its stream from all others of this agent.
+    pub(super) fn number(&self) -> u64 {
+        self.inputs.subscriber.id
+    }
+
+    /// The node on which it is registered.
+    pub(super) fn node_name(&self) -> &str {
+        match &self.registry {
+            Registry::Agent(_) => &self.node().config().node_name,
+            Registry::Catalog(node) => node,
+        }
+    }
+
+    /// A handle with its token.
+    pub(super) fn node(&self) -> &Node {
+        &self.inputs.subscriber.node
+    }
+
+    /// The accessor ID of its token; `None` without ACLs.
+    pub(super) fn accessor(&self) -> Option<Uuid> {
+        Some(self.inputs.holder()?.accessor())
+    }
+
+    /// Whether it is registered with this agent.
+    pub(super) fn is_local(&self) -> bool {
+        matches!(self.registry, Registry::Agent(_))
+    }
+
+    /// Whether its registration was found, and its token accepted.
+    pub(super) fn is_authorized(&self) -> bool {
+        self.built_for.is_some()
+    }
+
+    /// Whether a configuration was complete once.
+    pub(super) fn is_configured(&self) -> bool {
+        self.started.is_none()
+    }
+
+    pub(super) fn findings(&self) -> Findings {
+        let (mut delay, mut missing_permissions) = (None, Vec::new());
+        for trouble in self.inputs.troubles() {
+            match trouble {
+                Trouble::Failing(text) => delay = Some(text.clone()),
+                Trouble::Denied(text) | Trouble::AllHidden(text) => {
+                    missing_permissions.push(text.clone())
+                }
+                // That may be intended.
+                Trouble::SomeHidden(_) => {}
+            }
+        }
+        if self.is_unconfirmed {
+            delay = Some("no server has confirmed its token".into());
+        }
+        let stalled = || self.stalled_since.map(|_| self.inputs.awaited().into());
+        Findings {
+            delay: delay.or_else(stalled),
+            missing_permissions,
+            certificate_expires_at: self.certificate_expires_at,
+        }
+    }
+
+    /// Waits until [`Proxy::update`] is due.
+    pub(super) async fn changed(&mut self) {
+        tokio::select! {
+            biased;
+            () = self.inputs.subscriber.changed.notified() => {}
+            () = self.registry.changed() => {}
+            () = until(self.next_check) => {}
+        }
+    }
+
+    /// Checks the token, and applies what has changed.
+    pub(super) async fn update(&mut self, stream: &mut Stream) -> Result<(), Status> {
+        let catalog = match &self.registry {
+            Registry::Catalog(node) => Some(Topic::Registrations(node.clone())),
+            Registry::Agent(_) => None,
+        };
+        let holder = self.node().holder().await;
+        self.next_check = self.recheck_time(
+            holder
+                .as_ref()
+                .ok()
+                .and_then(|holder| holder.as_ref()?.expires_ms()),
+        );
+        self.is_unconfirmed = holder.is_err();
+        let holder = match holder {
+            Ok(holder) => holder,
+            // Nothing is sent until a server has confirmed the token.
+            Err(error) if self.built_for.is_some() && !matches!(error, Error::Denied(_)) => {
+                self.next_check = Some(Instant::now() + RECHECK_INTERVAL_MIN);
+                return Ok(());
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let registrant = (holder.is_some() && self.is_local())
+            .then(|| self.node().registration_secret(&self.id))
+            .flatten();
+        self.is_outdated |= self.inputs.set_tokens(holder.clone(), registrant);
+        let grants = (holder.is_some() && self.node().is_server()).then_some(Topic::Grants);
+        catalog
+            .into_iter()
+            .chain(grants)
+            .for_each(|topic| self.inputs.watch(topic));
+        let changes = self.refresh();
+        self.is_outdated |= changes.config;
+        let Some(service) = self.registration()? else {
+            return Ok(());
+        };
+        let Some(identity) = agent_xds::identity(&service) else {
+            return Err(Status::invalid_argument(format!(
+                "the service {:?} is not a proxy or gateway",
+                service.id
+            )));
+        };
+        if let Some(holder) = holder {
+            let allowed = holder.need(Resource::Service, identity, Access::Write);
+            allowed.map_err(Error::from)?;
+        }
+        if !self.is_authorized() {
+            self.warn_of_old_envoy();
+        }
+        let wanted = (service, self.agent());
+        let changed = self.assignments.iter().filter(|(_, assignment)| {
+            let mut needs = assignment.needs();
+            needs.any(|need| changes.endpoints.contains(&Topic::Need(need.clone())))
+        });
+        if !changes.endpoints.is_empty() {
+            for (cluster, assignment) in changed {
+                stream.update(assignment.resource(cluster, &self.inputs));
+            }
+        }
+        if std::mem::take(&mut self.is_outdated) || self.built_for.as_ref() != Some(&wanted) {
+            // After a restart, every proxy of the agent needs this at the same time.
+            agent_env::move_to_pool().await;
+            self.build(&wanted.0, &wanted.1, stream);
+            self.built_for = Some(wanted);
+        }
+        match self.stalled_since.map(|since| since + STALL_TIME_MAX) {
+            Some(end) if end > Instant::now() => {
+                self.next_check = Some(self.next_check.unwrap_or(end).min(end))
+            }
+            Some(_) => self.send_urgent(stream).await,
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// A cached token, and one of the primary datacenter, can be revoked without a sign.
+    fn recheck_time(&self, expires_ms: Option<u64>) -> Option<Instant> {
+        let (acl, now) = (&self.node().config().acl, Instant::now());
+        let now_ms = self.node().env().clock.unix_ms();
+        let expiry = expires_ms.map(|end| Duration::from_millis(end.saturating_sub(now_ms)));
+        let interval = acl
+            .enabled
+            .then(|| expiry.unwrap_or(Duration::MAX).min(acl.token_ttl / 4));
+        let start = self
+            .started
+            .filter(|_| self.built_for.is_none())
+            .map(|at| at + START_TIME_MAX);
+        let interval = interval.map(|interval| now + interval.max(RECHECK_INTERVAL_MIN));
+        interval
+            .into_iter()
+            .chain(start.filter(|end| *end > now))
+            .min()
+    }
+
+    /// The registration of the proxy; `None` while it may still appear.
+    fn registration(&self) -> Result<Option<Arc<Service>>, Status> {
+        let (id, registry) = (&self.id, &self.registry);
+        let is_late = self.started.is_none_or(|at| at.elapsed() >= START_TIME_MAX);
+        let (found, place) = match registry {
+            Registry::Agent(_) => (self.node().local().service(id).map(|local| local.row), None),
+            Registry::Catalog(node) => {
+                match self.inputs.seen(&Topic::Registrations(node.clone())) {
+                    Some(Observation::Registrations(all)) => {
+                        (all.iter().find(|one| one.id == *id).cloned(), Some(node))
+                    }
+                    // The only code at which a dataplane moves to another server.
+                    Some(Observation::NoLeader) => {
+                        return Err(Status::resource_exhausted(
+                            "this server has no leader: connect to another one, or run `agent status`",
+                        ));
+                    }
+                    Some(_) => (None, Some(node)),
+                    None if is_late && self.built_for.is_none() => {
+                        return Err(Status::unavailable(
+                            "the catalog cannot be read: run `agent status`",
+                        ));
+                    }
+                    None => return Ok(None),
+                }
+            }
+        };
+        if found.is_some() || !is_late && self.built_for.is_none() {
+            return Ok(found);
+        }
+        Err(Status::not_found(match place {
+            None => format!(
+                "the proxy {id:?} is not registered with this agent: register it, or set -node-name"
+            ),
+            Some(node) => format!(
+                "the proxy {id:?} is not registered on the node {node:?}, or its token cannot read it"
+            ),
+        }))
+    }
+
+    fn agent(&self) -> Agent {
+        let (node, config) = (self.node(), self.node().config());
+        let domains = [&config.domain].into_iter().chain(&config.dns.alt_domain);
+        Agent {
+            datacenter: config.datacenter.clone(),
+            domains: domains
+                .map(|domain| domain.trim_end_matches('.').to_owned())
+                .collect(),
+            address: config.advertise_addr,
+            allows_by_default: config.intentions_allow_by_default(),
+            uses_central_config: config.enable_central_service_config || !self.is_local(),
+            exposed_checks: match self.is_local() {
+                true => node.local().exposed_checks(self.id()),
+                false => Vec::new(),
+            },
+        }
+    }
+
+    /// Builds the configuration, or starts the watches that it waits for.
+    fn build(&mut self, service: &Service, agent: &Agent, stream: &mut Stream) {
+        let (built, config) = loop {
+            let mut built = Config::build(service, agent, &self.inputs, &self.plane.encoder);
+            self.inputs.retain(&built.needs, built.config.is_some());
+            if let Some(config) = built.config.take() {
+                break (built, config);
+            }
+            built
+                .needs
+                .into_iter()
+                .for_each(|need| self.inputs.watch(Topic::Need(need)));
+            // Other streams may have read all of them already.
+            let changes = self.refresh();
+            if !changes.config {
+                if !changes.endpoints.is_empty() {
+                    self.update_all_endpoints(stream);
+                }
+                if self.started.is_none() {
+                    self.stalled_since.get_or_insert_with(Instant::now);
+                }
+                return self.report(built.warnings);
+            }
+        };
+        self.stalled_since = None;
+        self.report(built.warnings);
+        self.assignments = config.assignments;
+        let endpoints = self
+            .assignments
+            .iter()
+            .map(|(cluster, one)| one.resource(cluster, &self.inputs));
+        stream.configure(config.resources.into_iter().chain(endpoints));
+        self.certificate_expires_at = self.inputs.first_certificate_end();
+        if self.is_local() {
+            self.node()
+                .local()
+                .expose_checks(self.id(), config.exposes_checks);
+        }
+        if let Some(started) = self.started.take() {
+            if self.is_local() {
+                self.plane.standby.release(&self.id);
+            }
+            let elapsed_ms = started.elapsed().as_secs_f64() * 1000.0;
+            self.plane
+                .metrics
+                .sample("xds.server.streamStart", &[], elapsed_ms);
+        }
+    }
+
+    /// Sends the intentions and certificates of a configuration that waits for something else.
+    async fn send_urgent(&mut self, stream: &mut Stream) {
+        agent_env::move_to_pool().await;
+        let Some((service, agent)) = &self.built_for else {
+            return;
+        };
+        let built = Config::build(
+            service,
+            agent,
+            &WithoutWaiting(&self.inputs),
+            &self.plane.encoder,
+        );
+        let resources = built.config.into_iter().flat_map(|config| config.resources);
+        resources
+            .filter(|one| one.is_urgent())
+            .for_each(|one| stream.update(one));
+    }
+
+    fn update_all_endpoints(&self, stream: &mut Stream) {
+        for (cluster, assignment) in &self.assignments {
+            stream.update(assignment.resource(cluster, &self.inputs));
+        }
+    }
+
+    /// Takes the latest observations, and logs what ACLs newly hide.
+    fn refresh(&mut self) -> Changes {
+        let changes = self.inputs.refresh();
+        for hidden in &changes.hidden {
+            tracing::warn!(target: "envoy", proxy = self.id(), "{hidden}");
+        }
+        changes
+    }
+
+    fn warn_of_old_envoy(&self) {
+        let oldest = SemanticVersion::oldest_supported();
+        if let Some(version) = self.envoy_version.filter(|version| *version < oldest) {
+            let newest = ENVOY_VERSIONS[0];
+            tracing::warn!(target: "envoy", proxy = self.id(), "Envoy {version} is older than the tested versions, and may reject resources: upgrade it, for example to {newest}");
+        }
+    }
+
+    /// Logs the warnings that are new.
+    fn report(&mut self, warnings: BTreeSet<String>) {
+        for warning in warnings.difference(&self.warnings) {
+            tracing::warn!(target: "envoy", proxy = self.id(), "{warning}");
+        }
+        self.warnings = warnings;
+    }
+}
+
+impl Registry {
+    /// Waits for a change of the agent's own registrations.
+    async fn changed(&mut self) {
+        if let Self::Agent(changes) = self
+            && changes.changed().await.is_ok()
+        {
+            return;
+        }
+        pending().await
+    }
+}

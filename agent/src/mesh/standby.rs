@@ -1,0 +1,58 @@
+//! Keeps the watches of a local proxy running after its stream has ended, so that it can start again without the servers.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::proxy::Proxy;
+use agent_xds::Stream;
+
+/// A task for each such proxy, by its service ID.
+pub(super) struct Standby {
+    tasks: Mutex<BTreeMap<String, AbortOnDropHandle<()>>>,
+    shutdown: CancellationToken,
+}
+
+impl Standby {
+    pub(super) fn new(shutdown: CancellationToken) -> Self {
+        Self {
+            tasks: Mutex::default(),
+            shutdown,
+        }
+    }
+
+    /// Goes on building the configuration of a proxy, until it is deregistered or its token is refused.
+    pub(super) fn keep(&self, mut proxy: Proxy) {
+        let is_kept = proxy.is_local() && proxy.is_configured();
+        let Some(runtime) = Handle::try_current().ok().filter(|_| is_kept) else {
+            return;
+        };
+        let (id, threads) = (proxy.id().to_owned(), proxy.node().env().threads.clone());
+        let follow = async move {
+            let mut unsent = Stream::default();
+            while Box::pin(proxy.update(&mut unsent)).await.is_ok() {
+                proxy.changed().await;
+            }
+        };
+        let shutdown = self.shutdown.clone();
+        let task = threads.pooled(async move {
+            shutdown.run_until_cancelled(follow).await;
+        });
+        let mut tasks = self.tasks();
+        tasks.retain(|_, task| !task.is_finished());
+        tasks.insert(id, AbortOnDropHandle::new(runtime.spawn(task)));
+    }
+
+    /// Ends the task of a proxy, because a new stream has joined the watches that it needs.
+    pub(super) fn release(&self, id: &str) {
+        self.tasks().remove(id);
+    }
+
+    fn tasks(&self) -> MutexGuard<'_, BTreeMap<String, AbortOnDropHandle<()>>> {
+        // A panic leaves no change half done.
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,130 @@
+//! Records the status of a stream in the agent's table, for `agent connect proxy-status`.
+
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+use super::proxy::{Findings, Proxy};
+use crate::node::{Node, OpenStream};
+use crate::rpc::{ProxyRejection, ProxyState, ProxyStatus};
+use agent_xds::discovery;
+use agent_xds::{Kind, Rejection, Stream};
+
+/// Limits of the texts that reach the servers with each report.
+const MESSAGE_CHARS_MAX: usize = 500;
+const PERMISSIONS_MAX: usize = 5;
+
+/// The status of one stream. Its end is recorded when it is dropped.
+pub(super) struct Recorder {
+    node: Node,
+    number: u64,
+    stream: OpenStream,
+    /// What was recorded last, with whether all was acknowledged, and whether something is rejected.
+    recorded: Option<(Findings, bool, bool)>,
+    error: Option<Status>,
+}
+
+impl Recorder {
+    pub(super) fn new(node: Node, proxy: &Proxy, envoy: &discovery::Node) -> Self {
+        let status = ProxyStatus {
+            node: proxy.node_name().to_owned(),
+            id: proxy.id().to_owned(),
+            state: ProxyState::Behind,
+            since: Some(node.timestamp()),
+            envoy_version: envoy
+                .version()
+                .map(|one| one.to_string())
+                .unwrap_or_default(),
+            ..ProxyStatus::default()
+        };
+        Self {
+            node,
+            number: proxy.number(),
+            stream: OpenStream {
+                status,
+                changing_since: None,
+            },
+            recorded: None,
+            error: None,
+        }
+    }
+
+    /// Records the status, if it has changed.
+    pub(super) fn record(&mut self, proxy: &Proxy, stream: &Stream) {
+        if !proxy.is_authorized() {
+            return;
+        }
+        let status = &mut self.stream.status;
+        let is_rejecting = status.last_rejection.is_some() && stream.has_rejection();
+        let current = (proxy.findings(), stream.is_acknowledged(), is_rejecting);
+        if self.recorded.as_ref() == Some(&current) {
+            return;
+        }
+        let (findings, is_acknowledged, _) = &current;
+        let is_in_sync = *is_acknowledged && findings.delay.is_none();
+        if is_rejecting {
+            status.state = ProxyState::Rejecting;
+        } else if is_in_sync || status.state == ProxyState::Rejecting {
+            status.state = ProxyState::InSync;
+        }
+        if *is_acknowledged {
+            status.certificate_expires_at = findings.certificate_expires_at;
+        }
+        status.reason = findings.delay.as_deref().map(shorten).unwrap_or_default();
+        let missing = findings.missing_permissions.iter().take(PERMISSIONS_MAX);
+        status.missing_permissions = missing.map(|text| shorten(text)).collect();
+        let is_lacking = !status.missing_permissions.is_empty();
+        status.accessor_id = proxy.accessor().filter(|_| is_lacking);
+        let since = self.stream.changing_since;
+        self.stream.changing_since = (!is_in_sync).then(|| since.unwrap_or_else(Instant::now));
+        self.recorded = Some(current);
+        self.publish();
+    }
+
+    pub(super) fn record_rejection(&mut self, rejection: &Rejection) {
+        let Rejection { kind, name, .. } = rejection;
+        self.stream.status.last_rejection = Some(ProxyRejection {
+            at: self.node.timestamp(),
+            resource: format!("the {kind:?} {name:?}"),
+            message: match kind {
+                // Envoy may quote the private key.
+                Kind::Secret => "see the agent's log".to_owned(),
+                _ => shorten(rejection.message.trim()),
+            },
+        });
+        self.publish();
+    }
+
+    /// Records why the agent ends the stream.
+    pub(super) fn record_error(&mut self, error: &Status) {
+        self.error = Some(error.clone());
+    }
+
+    fn publish(&self) {
+        let stream = self.stream.clone();
+        self.node.change_streams(|all| all.set(self.number, stream));
+    }
+}
+
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        let state = match self.error.as_ref().map(Status::code) {
+            Some(Code::Unauthenticated | Code::PermissionDenied) => ProxyState::Refused,
+            _ if self.recorded.is_some() => ProxyState::Disconnected,
+            _ => return,
+        };
+        let reason = self.error.as_ref().map(|error| shorten(error.message()));
+        let status = ProxyStatus {
+            state,
+            reason: reason.unwrap_or_default(),
+            since: Some(self.node.timestamp()),
+            missing_permissions: Vec::new(),
+            accessor_id: None,
+            ..std::mem::take(&mut self.stream.status)
+        };
+        (self.node).change_streams(|all| all.end(self.number, status, Instant::now()));
+    }
+}
+
+fn shorten(text: &str) -> String {
+    text.chars().take(MESSAGE_CHARS_MAX).collect()
+}
