@@ -33,8 +33,11 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let starts_envoy = !on(flags.bootstrap);
     // What can fail without the registration comes first, so that it leaves no gateway behind.
-    if starts_envoy && !on(flags.ignore_envoy_compatibility) {
-        process::check_version(flags.binary())?;
+    if starts_envoy
+        && !on(flags.ignore_envoy_compatibility)
+        && let Some(warning) = process::check_version(flags.binary())?
+    {
+        io.warn(warning);
     }
     let admin = admin_address(&flags.admin_bind).await?;
     let prometheus = prometheus(&flags)?;

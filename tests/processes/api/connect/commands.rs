@@ -82,11 +82,16 @@ fn envoy_replaces_the_command_and_gets_a_bootstrap_that_is_on_no_disk() {
         "{ran:?}"
     );
     assert!(
-        start("1.20.0", "")
+        start("2.0.0", "")
             .failure()
-            .contains("1.20.0 is not supported")
+            .contains("2.0.0 is not supported")
     );
-    assert_eq!(start("1.20.0", "-ignore-envoy-compatibility").code, Some(7));
+    assert_eq!(start("2.0.0", "-ignore-envoy-compatibility").code, Some(7));
+    let old = start("1.35.0", "");
+    assert!(
+        old.code == Some(7) && old.stderr.contains("1.35.0 is not tested"),
+        "{old:?}"
+    );
 }
 
 #[test]

@@ -10,6 +10,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::cli::Failure;
 use agent_xds::ENVOY_VERSIONS;
+use agent_xds::discovery::SemanticVersion;
 
 const DISABLE_HOT_RESTART: &str = "--disable-hot-restart";
 
@@ -22,8 +23,8 @@ const HOT_RESTART_OPTIONS: [&str; 5] = [
     "--restart-epoch",
 ];
 
-/// Fails unless the binary is a supported version of Envoy.
-pub(super) fn check_version(binary: &str) -> Result<(), Failure> {
+/// Fails unless the binary is a supported version of Envoy, or an older one. For that, it returns a warning.
+pub(super) fn check_version(binary: &str) -> Result<Option<String>, Failure> {
     let mut command = Command::new(binary);
     let output = command.arg("--version").stderr(Stdio::inherit()).output();
     let output = output.map_err(|error| cannot_run(binary, &error))?;
@@ -65,24 +66,29 @@ fn arguments<'a>(bootstrap_path: &'a str, given: &'a [String]) -> Vec<&'a str> {
 }
 
 /// Checks what `envoy --version` prints: `envoy  version: COMMIT/1.36.2/Clean/RELEASE/BoringSSL`.
-fn check_printed_version(printed: &str) -> Result<(), String> {
+fn check_printed_version(printed: &str) -> Result<Option<String>, String> {
     let (_, build) = printed.rsplit_once("version:").unwrap_or_default();
     let version = build.split('/').nth(1).unwrap_or_default();
-    let found = minor_version(version).ok_or("--version did not print a version of Envoy")?;
-    let supported = ENVOY_VERSIONS.into_iter().filter_map(minor_version);
-    let supported: Vec<&str> = supported.collect();
-    match supported.contains(&found) {
-        true => Ok(()),
-        false => Err(format!(
-            "Envoy version {version} is not supported; use one of {}",
-            supported.join(", ")
-        )),
+    let found =
+        SemanticVersion::minor_of(version).ok_or("--version did not print a version of Envoy")?;
+    let supported = ENVOY_VERSIONS
+        .into_iter()
+        .filter_map(SemanticVersion::minor_of);
+    if supported.clone().any(|one| one == found) {
+        return Ok(None);
     }
-}
-
-/// `1.36` of `1.36.2`.
-fn minor_version(version: &str) -> Option<&str> {
-    Some(version.rsplit_once('.')?.0)
+    let supported: Vec<String> = supported
+        .map(|one| format!("{}.{}", one.major, one.minor))
+        .collect();
+    let supported = supported.join(", ");
+    if found < SemanticVersion::oldest_supported() {
+        return Ok(Some(format!(
+            "Envoy version {version} is not tested, and may reject its configuration: use one of {supported}."
+        )));
+    }
+    Err(format!(
+        "Envoy version {version} is not supported; use one of {supported}"
+    ))
 }
 
 fn cannot_run(binary: &str, error: &io::Error) -> Failure {
@@ -102,10 +108,13 @@ mod tests {
             check_printed_version(&printed)
         };
         for version in ENVOY_VERSIONS {
-            assert_eq!(check(version), Ok(()));
-            assert_eq!(check(&format!("{version}9-dev")), Ok(()));
+            assert_eq!(check(version), Ok(None));
+            assert_eq!(check(&format!("{version}9-dev")), Ok(None));
         }
-        for version in ["1.3.6", "1.26.4", "2.36.2"] {
+        for version in ["1.3.6", "1.35.9"] {
+            assert!(check(version).unwrap().unwrap().contains("is not tested"));
+        }
+        for version in ["1.99.0", "2.36.2"] {
             let refused = check(version).unwrap_err();
             assert!(refused.starts_with(&format!("Envoy version {version} is not")));
         }
