@@ -5,6 +5,7 @@ mod envoy;
 mod expose;
 pub(super) mod host_port;
 mod proxy_config;
+mod proxy_status;
 mod redirect_traffic;
 mod registration;
 
@@ -23,6 +24,8 @@ enum Command {
     /// Not supported: Consul's built-in proxy
     #[value(hide = true)]
     Proxy,
+    /// Lists the proxies, and whether they have their current configuration
+    ProxyStatus,
     /// Applies iptables rules for a transparent proxy
     RedirectTraffic,
 }
@@ -35,6 +38,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         Command::Envoy => envoy::run(args, io).await,
         Command::Expose => expose::run(args, io).await,
         Command::Proxy => unsupported::run("connect proxy", unsupported::CONNECT_PROXY, args),
+        Command::ProxyStatus => proxy_status::run(args, io).await,
         Command::RedirectTraffic => redirect_traffic::run(args, io).await,
     }
 }

@@ -15,7 +15,7 @@ use crate::node::{
     CacheControl, ClusterObservations, Datacenter, Error as NodeError, Found, Gauge, Node, PeerRef,
     PoolKeys, RaftServer, ReadOptions, Reply, Snapshot, TokenUse,
 };
-use crate::rpc::StateReport;
+use crate::rpc::{ProxyList, StateReport};
 use agent_acl::SharedResolvedToken;
 use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcStart};
 use agent_acl::replication::ReplicationStatus;
@@ -99,6 +99,7 @@ api_of_node! {
     async fn renew_session(&self, id: Uuid) -> Result<Option<Arc<Session>>, NodeError>;
     async fn health(&self) -> Result<ClusterHealth, NodeError>;
     async fn observe_cluster(&self) -> Result<ClusterObservations, NodeError>;
+    async fn proxy_status(&self) -> Result<ProxyList, NodeError>;
     async fn fire(&self, event: UserEvent) -> Result<(), NodeError>;
     async fn update_coordinate(&self, node: &str, place: Coordinate) -> Result<(), NodeError>;
     async fn set_ca_config(&self, update: Update) -> Result<bool, NodeError>;

@@ -237,6 +237,7 @@ pub(super) const ROWS: &[Row] = &[
     differs("GET", "/v1/imported-services", "go", "an empty list, because there is no peering"),
     same("PUT", "/v1/internal/service-virtual-ip", "go"),
     differs("GET", "/v1/internal/ui/catalog-overview", "curl", "current numbers (Consul: up to 10 s old); supports blocking queries"),
+    ours("GET", "/v1/connect/proxy-status", "", "whether each proxy has its current configuration"),
     ours("GET", "/v1/internal/ui/cluster", "", "for the overview of the web interface"),
     differs("GET", "/v1/internal/ui/exported-services", "", "an empty list, because there is no peering"),
     same("GET", "/v1/internal/ui/node/", "curl"),

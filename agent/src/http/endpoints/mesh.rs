@@ -1,5 +1,5 @@
-//! `/v1/discovery-chain`, `/v1/exported-services`, `/v1/internal/service-virtual-ip` and
-//! `/v1/catalog/gateway-services`.
+//! `/v1/discovery-chain`, `/v1/exported-services`, `/v1/internal/service-virtual-ip`, `/v1/catalog/gateway-services` and
+//! `/v1/connect/proxy-status`.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -8,19 +8,33 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::catalog::{named, unexpected};
-use crate::http::blocking::{check_scope, read};
+use crate::http::blocking::{FILTERED_BY_ACLS, check_scope, read};
 use crate::http::error::Error;
 use crate::http::json;
 use crate::http::request::Request;
-use crate::http::response::Response;
+use crate::http::response::{self, Response};
 use crate::http::{Api, Server};
 use agent_state::entries::chain::ChainRequest;
 use agent_state::entries::gateways::GatewayService;
-use agent_state::{Answer, Command, Outcome, Query, VirtualIpCommand};
+use agent_state::{ANONYMOUS_SECRET, Answer, Command, Outcome, Query, VirtualIpCommand};
 use agent_types::duration;
 
 /// Maximum number of manual virtual IPs of a service. Consul's value.
 const MANUAL_MAX: usize = 8;
+
+/// `GET /v1/connect/proxy-status`: each proxy and gateway, with the state of its xDS stream.
+pub(crate) async fn proxy_status<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let list = server.api().proxy_status().await?;
+    let mut response = server.json(&request.params, &list.proxies);
+    if list.is_filtered && server.api().secret() != ANONYMOUS_SECRET {
+        response.set(FILTERED_BY_ACLS, response::Value::Static("true"));
+    }
+    Ok(response)
+}
 
 /// `/v1/discovery-chain/SERVICE`: the compiled discovery chain. The body of a `POST` may override settings.
 pub(crate) async fn discovery_chain<A: Api>(

@@ -246,6 +246,7 @@ impl<A: Api> Server<A> {
         match route {
             Mesh::DiscoveryChain => boxed!(mesh::discovery_chain(self, request, rest).await),
             Mesh::ExportedServices => boxed!(mesh::exported_services(self, &request).await),
+            Mesh::ProxyStatus => boxed!(mesh::proxy_status(self, &request).await),
             Mesh::VirtualIp => boxed!(mesh::assign_virtual_ips(self, request).await),
         }
     }

@@ -200,6 +200,7 @@ pub(crate) enum Connect {
 pub(crate) enum Mesh {
     DiscoveryChain,
     ExportedServices,
+    ProxyStatus,
     VirtualIp,
 }
 
@@ -385,6 +386,8 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     endpoint("/v1/acl/templated-policy/preview/", POST, Route::Acl(Acl::TemplatedPolicyPreview)),
     endpoint("/v1/internal/acl/authorize", POST, Route::Tokens(Tokens::Authorize)),
     endpoint("/v1/agent/token/", PUT, Route::Tokens(Tokens::SetAgentToken)),
+    // Not in Consul.
+    endpoint("/v1/connect/proxy-status", GET, Route::Mesh(Mesh::ProxyStatus)),
     // Not in Consul: for the overview of this project's web interface.
     endpoint("/v1/internal/ui/cluster", GET, Route::Ui(Ui::Cluster)),
     endpoint("/v1/internal/ui/syntax/", POST, Route::Ui(Ui::Syntax)),

@@ -235,6 +235,10 @@ impl Api for Arc<FakeNode> {
         })
     }
 
+    async fn proxy_status(&self) -> Result<crate::rpc::ProxyList, NodeError> {
+        Ok(crate::rpc::ProxyList::default())
+    }
+
     async fn observe_cluster(&self) -> Result<ClusterObservations, NodeError> {
         let health = match self.health().await {
             Err(NodeError::NoLeader) => None,

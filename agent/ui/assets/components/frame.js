@@ -15,6 +15,7 @@ const PAGES = [
   ["Key/Value", ["kv", ""]],
   ["Sessions", ["sessions"]],
   ["Intentions", ["intentions"]],
+  ["Proxies", ["proxies"]],
   ["Config entries", ["config"]],
   ["Prepared queries", ["queries"]],
   ["Tokens", ["acls", "tokens"], true],

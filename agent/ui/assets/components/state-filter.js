@@ -22,8 +22,9 @@ export function chosenStates(context) {
 /**
  * @param {import("../lib/page.js").Context} context
  * @param {readonly Health[]} states Those of all entries.
+ * @param {string} [unknown] The label of that state.
  */
-export function stateFilter(context, states) {
+export function stateFilter(context, states, unknown = "no checks") {
   const chosen = chosenStates(context);
   const present = STATES.filter((state) => chosen?.includes(state) || states.includes(state));
   return h(
@@ -35,7 +36,7 @@ export function stateFilter(context, states) {
         context,
         state,
         chosen?.includes(state) ?? false,
-        state === "unknown" ? "no checks" : state,
+        state === "unknown" ? unknown : state,
         states.filter((one) => one === state).length,
       ),
     ),

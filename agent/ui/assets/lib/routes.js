@@ -23,6 +23,7 @@ const ROUTES = [
   { pattern: ["nodes", ":name", "*tab"], load: () => import("../pages/node.js") },
   { pattern: ["kv", "*path"], load: () => import("../pages/keys.js") },
   { pattern: ["intentions", "*rest"], load: () => import("../pages/intentions.js") },
+  { pattern: ["proxies"], load: () => import("../pages/proxies.js") },
   { pattern: ["config"], load: () => import("../pages/config-entries.js") },
   { pattern: ["routing-config", ":name"], load: () => import("../pages/config-entries.js") },
   { pattern: ["config", "create"], load: () => import("../pages/config-entry.js") },

@@ -102,6 +102,7 @@ const ROWS: &[Row] = &[
     ("/v1/internal/ui/node/", "GET", "A", "", Any),
     ("/v1/internal/ui/services", "GET", "", "", Any),
     ("/v1/internal/ui/catalog-overview", "GET", "", "", Read),
+    ("/v1/connect/proxy-status", "GET", "", "", Any),
     ("/v1/internal/ui/cluster", "GET", "", "", Read),
     ("/v1/internal/ui/syntax/", "POST", "a?format=hcl", "a = 1", Write),
     ("/v1/internal/ui/service-topology/", "GET", "web?kind=", "", Read),
