@@ -8,6 +8,7 @@ mod local;
 mod members;
 pub(crate) mod observed;
 mod outage;
+mod proxies;
 mod servers;
 
 use crate::leader::autopilot::ServerHealth;
@@ -46,6 +47,7 @@ pub(crate) fn problems(
             found.extend(servers::problems(observed, health, servers));
             found.extend(members::failed(observed, servers));
             found.extend(expiring_root(observed, unix_ms));
+            found.extend(proxies::problems(&observed.proxies));
         }
     }
     found.extend(datacenters::problems(observed));

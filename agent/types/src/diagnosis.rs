@@ -71,6 +71,12 @@ pub enum Kind {
     CriticalNodes,
     /// Services have a critical instance.
     CriticalServices,
+    /// Proxies have no stream, or their agent cannot read their configuration.
+    ProxiesCutOff,
+    /// Proxies have rejected a part of their configuration.
+    ProxiesRejecting,
+    /// The tokens of proxies are refused, or cannot read something that they need.
+    ProxiesUnauthorized,
     /// A kind of another release.
     #[default]
     #[serde(other)]
@@ -103,7 +109,10 @@ impl Kind {
             | Self::MeshRootExpiry
             | Self::FailedMembers
             | Self::CriticalNodes
-            | Self::CriticalServices => false,
+            | Self::CriticalServices
+            | Self::ProxiesCutOff
+            | Self::ProxiesRejecting
+            | Self::ProxiesUnauthorized => false,
         }
     }
 }

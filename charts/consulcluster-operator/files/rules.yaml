@@ -82,6 +82,30 @@ groups:
         annotations:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }}/{{ $labels.cluster }} makes no progress, although its disk responds'
           description: Its liveness probe fails, and restarts it. Its log says what is stuck; report that as a bug.
+      - alert: ConsulProxiesCutOff
+        # A proxy without a client agent may be connected to any server, so these are counted for the whole cluster.
+        expr: >-
+          sum by (namespace, cluster) (consul_xds_proxies_disconnected + consul_xds_proxies_behind) > 0
+          or max by (namespace, cluster) (consul_state_agentless_proxies) - sum by (namespace, cluster) (consul_xds_proxies_agentless) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} proxies of {{ $labels.namespace }}/{{ $labels.cluster }} get no changes, such as new intentions'
+          description: '`agent connect proxy-status` lists them. Start their Envoys, repair their connection to the gRPC port, or deregister them.'
+      - alert: ConsulProxiesRejectConfig
+        expr: sum by (namespace, cluster) (consul_xds_proxies_rejecting) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} proxies of {{ $labels.namespace }}/{{ $labels.cluster }} reject a part of their configuration'
+          description: '`agent connect proxy-status` shows what Envoy has rejected. Correct that in the registration or in the config entry.'
+      - alert: ConsulProxiesLackPermission
+        expr: sum by (namespace, cluster) (consul_xds_proxies_unauthorized) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The tokens of {{ $value }} proxies of {{ $labels.namespace }}/{{ $labels.cluster }} are refused, or lack a permission'
+          description: '`agent status` names the permission, and the command that grants it.'
       - alert: ConsulNoFaultTolerance
         expr: consul_autopilot_failure_tolerance == 0 and on (namespace, cluster) operator_cluster_servers > 1
         for: 10m

@@ -11,7 +11,7 @@ use crate::leader::{SUPPORTS_HISTORY, all_servers_support};
 use crate::node::{
     Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
 };
-use crate::rpc::ServerStatus;
+use crate::rpc::{ProxyStatus, ServerStatus};
 use crate::tls::expiry::CertificateFile;
 use agent_client::tls::pem::Validity;
 use agent_env::PendingCall;
@@ -38,6 +38,8 @@ pub struct ClusterObservations {
     pub statuses: Vec<ServerStatus>,
     /// The health of the catalog, from any server.
     pub catalog: Option<CatalogHealth>,
+    /// The proxies and gateways, from any server.
+    pub proxies: Vec<ProxyStatus>,
     /// Id of the cluster.
     pub cluster_id: Option<Uuid>,
     /// Health of the servers; `None` without a leader.
@@ -84,13 +86,15 @@ impl Node {
                 false => None,
             }
         };
-        let (health, configuration, cluster_id, history, roots, status) = tokio::join!(
+        let (health, configuration, cluster_id, history, roots, status, proxies) = tokio::join!(
             node.current_health(),
             node.known_configuration(),
             node.look_up(Query::ClusterId),
             history,
             node.look_up(Query::CaRoots),
             node.any_server_status(&members),
+            // A server waits as long for the others.
+            timeout(ASK_TIMEOUT * 3 / 2, node.proxy_status()),
         );
         let mut observations = ClusterObservations {
             cluster_id: match cluster_id {
@@ -99,6 +103,10 @@ impl Node {
             },
             health: health?,
             catalog: status.and_then(|status| status.catalog),
+            proxies: match proxies {
+                Ok(Ok(list)) => list.proxies,
+                _ => Vec::new(),
+            },
             configuration,
             members,
             history: match history {
