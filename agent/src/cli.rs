@@ -52,6 +52,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod troubleshoot;
 mod unsupported;
 mod validate;
 pub mod version;
@@ -130,7 +131,7 @@ enum Command {
     Status,
     /// Creates certificates for agents
     Tls,
-    /// Not supported: diagnosis of Envoy proxies
+    /// Finds where the way from an Envoy proxy to an upstream ends
     Troubleshoot,
     /// Validates configuration files
     Validate,
@@ -274,7 +275,7 @@ fn run_command(command: Command, args: &[String], io: &mut Io<'_>) -> CommandRes
         Command::Snapshot => block_on(snapshot::run(args, io)),
         Command::Status => block_on(status::run(args, io)),
         Command::Tls => tls::run(args, io),
-        Command::Troubleshoot => unsupported::run("troubleshoot", unsupported::TROUBLESHOOT, args),
+        Command::Troubleshoot => block_on(troubleshoot::run(args, io)),
         Command::Validate => validate::run(args, io),
         Command::Version => version::run(args, io),
         Command::Watch => block_on(watch::run(args, io)),

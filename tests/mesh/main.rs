@@ -11,6 +11,7 @@ mod gateways;
 mod intentions;
 mod settings;
 mod sidecars;
+mod status;
 mod tokens;
 mod transparent;
 

@@ -6,10 +6,6 @@ use super::{CommandResult, Failure};
 pub(super) const RESOURCE: &str = "resource is not supported: Consul's resource API (v2) was experimental and was \
     removed from later versions";
 
-/// Reason why `agent troubleshoot` is not supported.
-pub(super) const TROUBLESHOOT: &str = "troubleshoot is not supported: read /clusters, /config_dump and /certs on the \
-    admin address of Envoy (default: localhost:19000), and test intentions with 'agent intention check'";
-
 /// Reason why `agent connect proxy` is not supported.
 pub(super) const CONNECT_PROXY: &str =
     "connect proxy is not supported: there is no built-in proxy; run 'agent connect envoy' instead";

@@ -99,7 +99,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "connect",
         Differs,
-        "no built-in `proxy`; `ca rotate` is ours; `envoy` and `redirect-traffic` have [small differences](../mesh/envoy.md#differences-from-consul)",
+        "no built-in `proxy`; `ca rotate` and `proxy-status` are ours; `envoy` and `redirect-traffic` have [small differences](../mesh/envoy.md#differences-from-consul)",
     ),
     (
         "debug",
@@ -131,7 +131,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "troubleshoot",
         Differs,
-        "not supported: use Envoy's admin interface",
+        "[also checks the intention](../mesh/troubleshooting.md#follow-one-upstream); other output, and exit code 2 if a check fails",
     ),
 ];
 

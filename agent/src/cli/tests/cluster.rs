@@ -95,7 +95,6 @@ fn peerings_are_asked_for() {
 #[test]
 fn unsupported_commands_say_so() {
     for (line, wanted) in [
-        ("troubleshoot upstreams", "Envoy"),
         ("resource list", "resource API"),
         ("snapshot agent", "Consul Enterprise"),
         ("operator utilization", "Consul Enterprise"),

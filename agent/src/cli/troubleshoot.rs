@@ -1,0 +1,231 @@
+//! `agent troubleshoot`: follows the way of a request through an Envoy, and says where it ends.
+
+mod envoy;
+mod path;
+
+use std::net::IpAddr;
+
+use clap::{Args, Parser, ValueEnum};
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use super::api::{ApiFlags, IgnoredServerFlags, ServerFlags, flag_or_variable};
+use super::table::{self, row};
+use super::{CommandResult, Failure, Io, command, escape, flags};
+use agent_client::{Client, query};
+use agent_types::spiffe::ServiceId;
+use envoy::Envoy;
+use path::{Decision, Outcome, Upstream};
+
+/// Exit code if the way ends somewhere.
+const BROKEN: u8 = 2;
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Command {
+    /// Checks the way from an Envoy to one of its upstreams
+    Proxy,
+    /// Lists the upstreams of an Envoy
+    Upstreams,
+}
+
+#[derive(Args)]
+struct AdminFlags {
+    /// HOST:PORT of Envoy's admin interface [environment: ENVOY_ADMIN_ENDPOINT] [default: localhost:19000]
+    #[arg(long)]
+    envoy_admin_endpoint: Option<String>,
+}
+
+/// Lists the upstreams of a running Envoy, for 'agent troubleshoot proxy'. It asks only Envoy, and no agent.
+#[derive(Parser)]
+struct UpstreamsFlags {
+    #[command(flatten)]
+    admin: AdminFlags,
+    /// As in Consul, so that both commands take the same flags.
+    #[command(flatten)]
+    _api: ApiFlags,
+    #[command(flatten)]
+    _server: IgnoredServerFlags,
+}
+
+/// Follows the way from a running Envoy to one upstream: listener, route, healthy endpoints, certificate and intention.
+/// The agent is asked for the intention, which needs service:read on the upstream. The exit code is 2 if the way ends.
+#[derive(Parser)]
+struct ProxyFlags {
+    #[command(flatten)]
+    admin: AdminFlags,
+    /// An upstream with a port or socket of its own, as 'agent troubleshoot upstreams' lists it
+    /// [environment: UPSTREAM_ENVOY_ID]
+    #[arg(long)]
+    upstream_envoy_id: Option<String>,
+    /// The address that the application dials through a transparent proxy [environment: UPSTREAM_IP]
+    #[arg(long)]
+    upstream_ip: Option<String>,
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let (command, args) = command::parse("troubleshoot", args)?;
+    match command {
+        Command::Proxy => proxy(args, io).await,
+        Command::Upstreams => upstreams(args, io).await,
+    }
+}
+
+async fn upstreams(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: UpstreamsFlags = flags::parse("troubleshoot upstreams", args)?;
+    let envoy = Envoy::read(&flags.admin.endpoint(io)).await?;
+    let mut explicit = vec![row(["Envoy ID", "Listens on", "Leads to"])];
+    let mut transparent = vec![row(["IPs", "Leads to"])];
+    for listener in &envoy.listeners {
+        if listener.is_transparent() {
+            let chains = listener
+                .chains
+                .iter()
+                .filter(|chain| !chain.ranges.is_empty());
+            transparent.extend(chains.map(|chain| {
+                row([
+                    &chain.ranges.join(", "),
+                    &path::destinations(&envoy, [chain]),
+                ])
+            }));
+        } else if listener.is_outbound {
+            let destinations = path::destinations(&envoy, &listener.chains);
+            explicit.push(row([&listener.id, &listener.address, &destinations]));
+        }
+    }
+    let sections = [
+        ("Explicit upstreams, for -upstream-envoy-id", explicit),
+        (
+            "Upstreams of the transparent proxy, for -upstream-ip",
+            transparent,
+        ),
+    ];
+    for (title, rows) in sections {
+        match rows.len() {
+            1 => writeln!(io.out, "{title}: none\n")?,
+            _ => writeln!(io.out, "{title}:\n{}", table::print(&rows))?,
+        }
+    }
+    writeln!(
+        io.out,
+        "An explicit upstream needs LocalBindPort in the registration. A transparent proxy has the services that intentions allow."
+    )?;
+    Ok(0)
+}
+
+async fn proxy(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: ProxyFlags = flags::parse("troubleshoot proxy", args)?;
+    let upstream = flags.upstream(io)?;
+    let client = flags.api.client(io)?;
+    let envoy = Envoy::read(&flags.admin.endpoint(io)).await?;
+    let (mut checks, destinations) = path::follow(&envoy, &upstream, Timestamp::now());
+    if let Some(source) = &envoy.identity {
+        for destination in &destinations {
+            let decision = decide(&client, &flags.server, source, destination).await;
+            checks.push(path::intention(source, destination, decision));
+        }
+    }
+    for check in &checks {
+        let outcome = match check.outcome {
+            Outcome::Passed => "ok",
+            Outcome::Uncertain => "WARNING",
+            Outcome::Failed => "FAILED",
+        };
+        writeln!(
+            io.out,
+            "{outcome:<7}  {:<11}  {}",
+            check.stage,
+            escape::line(&check.found)
+        )?;
+        if !check.remedy.is_empty() {
+            writeln!(io.out, "{:22}-> {}", "", escape::line(&check.remedy))?;
+        }
+    }
+    let end = checks.iter().find(|check| check.outcome == Outcome::Failed);
+    match end {
+        Some(check) => writeln!(io.out, "\nThe way ends at: {}.", check.stage)?,
+        None => writeln!(
+            io.out,
+            "\nThis proxy lets requests through. If they fail, check the sidecars of the upstream with 'agent connect proxy-status', and its application."
+        )?,
+    }
+    Ok(end.map_or(0, |_| BROKEN))
+}
+
+impl AdminFlags {
+    fn endpoint(&self, io: &Io<'_>) -> String {
+        let given = self.envoy_admin_endpoint.as_deref();
+        flag_or_variable(given, "ENVOY_ADMIN_ENDPOINT", io)
+            .unwrap_or_else(|| "localhost:19000".to_owned())
+    }
+}
+
+impl ProxyFlags {
+    fn upstream(&self, io: &Io<'_>) -> Result<Upstream, Failure> {
+        let mut given = (self.upstream_envoy_id.clone(), self.upstream_ip.clone());
+        if given == (None, None) {
+            let variable = |name: &str| flag_or_variable(None, name, io);
+            given = (variable("UPSTREAM_ENVOY_ID"), variable("UPSTREAM_IP"));
+        }
+        match given {
+            (Some(id), None) => Ok(Upstream::Id(id)),
+            (None, Some(ip)) => ip.parse::<IpAddr>().map(Upstream::Ip).map_err(|_| {
+                Failure::Usage(format!("-upstream-ip: expected an IP address, got {ip:?}"))
+            }),
+            _ => Err(Failure::Usage(
+                "Either -upstream-envoy-id or -upstream-ip is required: 'agent troubleshoot upstreams' lists them".to_owned(),
+            )),
+        }
+    }
+}
+
+/// Asks the agent what the intentions say. The datacenter of the destination decides, unless the flags name one.
+async fn decide(
+    client: &Client,
+    server: &ServerFlags,
+    source: &ServiceId,
+    destination: &ServiceId,
+) -> Result<Decision, agent_client::Error> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Checked {
+        allowed: bool,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Intention {
+        source_name: String,
+        permissions: Option<Vec<serde::de::IgnoredAny>>,
+    }
+    let path = |verb: &str, more: [(&'static str, &str); 2]| {
+        let mut params = server.params();
+        params.extend(more.map(|(name, value)| (name, Some(value))));
+        if server.datacenter().is_none() {
+            params.push(("dc", Some(&destination.datacenter)));
+        }
+        format!("/v1/connect/intentions/{verb}{}", query(params))
+    };
+    let (from, to) = (source.service.as_str(), destination.service.as_str());
+    let checked: Checked = client
+        .get_json(&path("check", [("source", from), ("destination", to)]))
+        .await?;
+    if checked.allowed {
+        return Ok(Decision::Allowed);
+    }
+    let matching = path("match", [("by", "destination"), ("name", to)]);
+    let matching: std::collections::BTreeMap<String, Vec<Intention>> =
+        client.get_json(&matching).await?;
+    let mut by_precedence = matching.into_values().flatten();
+    let deciding = by_precedence.find(|one| one.source_name == from || one.source_name == "*");
+    Ok(
+        match deciding.map(|one| one.permissions.unwrap_or_default().len()) {
+            None => Decision::DeniedByDefault,
+            Some(0) => Decision::Denied,
+            Some(_) => Decision::ByRequest,
+        },
+    )
+}

@@ -1,0 +1,422 @@
+//! The checks along the way to an upstream, each with its remedy. Pure.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use jiff::Timestamp;
+
+use super::envoy::{Chain, Cluster, Envoy, Listener, Next};
+use agent_types::cidr::Cidr;
+use agent_types::diagnosis::quote;
+use agent_types::spiffe::ServiceId;
+
+const SEE_STATUS: &str = "'agent connect proxy-status' shows what it has rejected, or lacks.";
+
+/// How the user names an upstream.
+pub(super) enum Upstream {
+    Id(String),
+    Ip(IpAddr),
+}
+
+/// The result of one check.
+pub(super) struct Check {
+    pub(super) stage: &'static str,
+    pub(super) outcome: Outcome,
+    pub(super) found: String,
+    /// Empty if it has passed.
+    pub(super) remedy: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Outcome {
+    Passed,
+    /// Requests may pass, or only some.
+    Uncertain,
+    Failed,
+}
+
+/// What the intentions say about a source and a destination.
+pub(super) enum Decision {
+    Allowed,
+    Denied,
+    DeniedByDefault,
+    /// The intention has permissions.
+    ByRequest,
+}
+
+impl Check {
+    fn new(
+        stage: &'static str,
+        outcome: Outcome,
+        found: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            stage,
+            outcome,
+            found: found.into(),
+            remedy: remedy.into(),
+        }
+    }
+
+    fn passed(stage: &'static str, found: impl Into<String>) -> Self {
+        Self::new(stage, Outcome::Passed, found, "")
+    }
+
+    fn failed(stage: &'static str, found: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self::new(stage, Outcome::Failed, found, remedy)
+    }
+}
+
+/// The checks that need only Envoy, and the services that requests go to now.
+pub(super) fn follow(
+    envoy: &Envoy,
+    upstream: &Upstream,
+    now: Timestamp,
+) -> (Vec<Check>, Vec<ServiceId>) {
+    let mut checks = vec![connection(envoy)];
+    let (check, chains) = listener(envoy, upstream);
+    checks.push(check);
+    if chains.is_empty() {
+        return (checks, Vec::new());
+    }
+    let names = clusters(envoy, chains.iter().copied());
+    if names.is_empty() {
+        checks.push(Check::failed(
+            "route",
+            "the listener leads to no cluster",
+            SEE_STATUS,
+        ));
+        return (checks, Vec::new());
+    }
+    let is_http = chains
+        .iter()
+        .any(|chain| matches!(chain.next, Next::Routes(_)));
+    let protocol = if is_http {
+        "HTTP requests"
+    } else {
+        "TCP connections"
+    };
+    checks.push(Check::passed(
+        "route",
+        format!("{protocol} go to {}", destinations(envoy, chains)),
+    ));
+    let mut services = Vec::new();
+    for name in names {
+        let (check, used) = endpoints(envoy, name);
+        checks.push(check);
+        let service = used.and_then(|cluster| cluster.destination.clone());
+        services.extend(service.filter(|one| !services.contains(one)));
+    }
+    checks.push(certificate(envoy, now));
+    (checks, services)
+}
+
+/// The targets that filter chains lead to, for people.
+pub(super) fn destinations<'a>(
+    envoy: &'a Envoy,
+    chains: impl IntoIterator<Item = &'a Chain>,
+) -> String {
+    let names = clusters(envoy, chains).into_iter().map(short_name);
+    names.collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn intention(
+    source: &ServiceId,
+    destination: &ServiceId,
+    decision: Result<Decision, agent_client::Error>,
+) -> Check {
+    let (from, to) = (&source.service, &destination.service);
+    let arguments = format!("{} {}", quote(from), quote(to));
+    let allow = format!("agent intention create -allow -replace {arguments}");
+    let (outcome, found, remedy) = match decision {
+        Ok(Decision::Allowed) => (Outcome::Passed, "is allowed".to_owned(), String::new()),
+        Ok(Decision::Denied) => (
+            Outcome::Failed,
+            "is denied by an intention".to_owned(),
+            allow,
+        ),
+        Ok(Decision::DeniedByDefault) => (
+            Outcome::Failed,
+            "has no intention, and is denied by default".to_owned(),
+            allow,
+        ),
+        Ok(Decision::ByRequest) => (
+            Outcome::Uncertain,
+            "has permissions, which decide on each HTTP request, and deny TCP".to_owned(),
+            format!(
+                "agent config read -kind service-intentions -name {}",
+                quote(to)
+            ),
+        ),
+        Err(error) => (
+            Outcome::Uncertain,
+            format!("was not checked: {error}"),
+            format!("Pass -http-addr, and a token with service:read on {to}."),
+        ),
+    };
+    Check::new(
+        "intention",
+        outcome,
+        format!("{from} => {to} {found}"),
+        remedy,
+    )
+}
+
+fn connection(envoy: &Envoy) -> Check {
+    if envoy.is_connected {
+        return Check::passed("agent", "Envoy is connected");
+    }
+    Check::new(
+        "agent",
+        Outcome::Uncertain,
+        "Envoy is not connected, so it gets no changes",
+        "Envoy's log says why. If the agent refuses its token, so does 'agent connect proxy-status'.",
+    )
+}
+
+/// The listener of an upstream, and the filter chains that take its connections; none if the way ends there.
+fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>) {
+    let failed =
+        |found: String, remedy: &str| (Check::failed("listener", found, remedy), Vec::new());
+    let is_meant = |one: &&Listener| match upstream {
+        Upstream::Id(id) => one.id == *id,
+        Upstream::Ip(_) => one.is_transparent(),
+    };
+    let candidates = envoy.listeners.iter().filter(is_meant);
+    // After a change of the port, the rejected listener is the one that the application uses.
+    let Some(listener) = candidates.min_by_key(|one| one.is_active) else {
+        return match upstream {
+            _ if envoy.listeners.is_empty() => {
+                failed("Envoy has no configuration yet".to_owned(), SEE_STATUS)
+            }
+            Upstream::Id(id) => failed(
+                format!("there is none for {id}"),
+                "Add the upstream to the registration of the sidecar, with a LocalBindPort. 'agent troubleshoot upstreams' lists the others.",
+            ),
+            Upstream::Ip(_) => failed(
+                "this is not a transparent proxy".to_owned(),
+                "Set Mode = \"transparent\" in its registration or in proxy-defaults, or use -upstream-envoy-id.",
+            ),
+        };
+    };
+    let address = &listener.address;
+    match (&listener.error, listener.is_active) {
+        (Some(error), false) => {
+            let remedy = "Correct what Envoy names. If the port is in use, change LocalBindPort, or free it.";
+            return failed(format!("Envoy has rejected it: {}", error.trim()), remedy);
+        }
+        (None, false) => {
+            return failed(
+                format!("{address} waits for its routes or certificates"),
+                SEE_STATUS,
+            );
+        }
+        (_, true) => {}
+    }
+    let mut chains: Vec<&Chain> = listener.chains.iter().collect();
+    if let Upstream::Ip(ip) = upstream {
+        chains.retain(|chain| chain.ranges.iter().any(|range| contains(range, *ip)));
+        if chains.is_empty() {
+            return failed(
+                format!("{ip} is not the address of an upstream"),
+                "Allow the connection with an intention, and dial the virtual IP of the service: NAME.virtual.consul.",
+            );
+        }
+    }
+    let check = match &listener.error {
+        None => Check::passed("listener", format!("{address} accepts connections")),
+        Some(error) => {
+            let found = format!("{address} runs an old version: {}", error.trim());
+            Check::new(
+                "listener",
+                Outcome::Uncertain,
+                found,
+                "Correct what Envoy names.",
+            )
+        }
+    };
+    (check, chains)
+}
+
+fn contains(range: &str, ip: IpAddr) -> bool {
+    range.parse() == Ok(ip) || range.parse::<Cidr>().is_ok_and(|range| range.contains(ip))
+}
+
+fn clusters<'a>(
+    envoy: &'a Envoy,
+    chains: impl IntoIterator<Item = &'a Chain>,
+) -> BTreeSet<&'a str> {
+    let lists = chains.into_iter().filter_map(|chain| match &chain.next {
+        Next::Routes(name) => envoy.routes.get(name),
+        Next::Clusters(names) => Some(names),
+    });
+    lists.flatten().map(String::as_str).collect()
+}
+
+/// The name of a cluster without the trust domain.
+fn short_name(cluster: &str) -> &str {
+    let end = cluster
+        .rfind(".internal.")
+        .or_else(|| cluster.rfind(".query."));
+    end.map_or(cluster, |end| &cluster[..end])
+}
+
+/// Checks the endpoints of a cluster. Also returns the one that gets its traffic: with a failover, one of its members.
+fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
+    let (stage, target) = ("endpoints", short_name(name));
+    let Some(own) = envoy.clusters.get(name) else {
+        return (
+            Check::failed(
+                stage,
+                format!("Envoy lacks the cluster {target}"),
+                SEE_STATUS,
+            ),
+            None,
+        );
+    };
+    let members: Vec<&Cluster> = own
+        .members
+        .iter()
+        .filter_map(|name| envoy.clusters.get(name))
+        .collect();
+    let at = members
+        .iter()
+        .position(|member| member.healthy > 0)
+        .unwrap_or(0);
+    let cluster = members.get(at).copied().unwrap_or(own);
+    let Cluster {
+        endpoints, healthy, ..
+    } = cluster;
+    let service = cluster
+        .destination
+        .as_ref()
+        .map_or(target, |id| &id.service);
+    let target = match at {
+        0 => target.to_owned(),
+        _ => format!("{service}, the failover of {target},"),
+    };
+    let found = format!("{target} has {healthy} of {endpoints} healthy");
+    let check = if cluster.is_passthrough {
+        Check::passed(
+            stage,
+            format!("{target} connects to the address that was dialed"),
+        )
+    } else if *endpoints == 0 {
+        let remedy = format!(
+            "Register an instance of {service} with a sidecar, or link it to a terminating gateway. If there is one, check the Filter of a subset, and 'agent connect proxy-status' for a missing permission."
+        );
+        Check::failed(stage, format!("{target} has none"), remedy)
+    } else if *healthy == 0 && cluster.ejected > 0 {
+        let remedy = format!(
+            "Requests to them have failed, so Envoy avoids them for a while. Repair the instances of {service}."
+        );
+        Check::failed(stage, found, remedy)
+    } else if *healthy == 0 {
+        let remedy = format!(
+            "Repair the failing checks of {service} and of its sidecars: agent watch -type=checks -state=critical"
+        );
+        Check::failed(stage, found, remedy)
+    } else if cluster.failed_connections > 0 {
+        let found = format!(
+            "{found}; failed connections so far: {}",
+            cluster.failed_connections
+        );
+        let remedy = format!(
+            "If that number grows, check that the sidecars of {service} run, and that no firewall blocks their ports."
+        );
+        Check::new(stage, Outcome::Uncertain, found, remedy)
+    } else {
+        Check::passed(stage, found)
+    };
+    (check, Some(cluster))
+}
+
+fn certificate(envoy: &Envoy, now: Timestamp) -> Check {
+    let stage = "certificate";
+    match envoy.identity.as_ref().zip(envoy.certificate_expires_at) {
+        None => Check::failed(stage, "Envoy has none of the mesh", SEE_STATUS),
+        Some((id, end)) if end <= now => Check::failed(
+            stage,
+            format!("that of {} expired at {end}", id.service),
+            "Envoy gets a new one when it is connected to its agent, and the cluster has a leader: run 'agent status'.",
+        ),
+        Some((id, end)) => Check::passed(
+            stage,
+            format!("that of {} is valid until {end}", id.service),
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A transparent proxy whose only upstream has failed over.
+    fn envoy() -> Envoy {
+        let id = |service: &str| ServiceId {
+            host: "td".into(),
+            namespace: "default".into(),
+            datacenter: "dc1".into(),
+            service: service.into(),
+        };
+        let target = |service: &str, healthy: usize| Cluster {
+            destination: Some(id(service)),
+            endpoints: 1,
+            healthy,
+            ..Cluster::default()
+        };
+        let aggregate = Cluster {
+            members: vec!["0".into(), "1".into()],
+            ..Cluster::default()
+        };
+        let clusters = [
+            ("api", aggregate),
+            ("0", target("api", 0)),
+            ("1", target("backup", 1)),
+        ];
+        let chain = Chain {
+            ranges: vec!["240.0.0.1".into(), "10.1.0.0/16".into()],
+            next: Next::Clusters(vec!["api".into()]),
+        };
+        Envoy {
+            is_connected: true,
+            listeners: vec![Listener {
+                id: "outbound_listener".into(),
+                is_active: true,
+                chains: vec![chain],
+                ..Listener::default()
+            }],
+            clusters: clusters.map(|(name, one)| (name.to_owned(), one)).into(),
+            identity: Some(id("web")),
+            certificate_expires_at: Timestamp::from_second(100).ok(),
+            ..Envoy::default()
+        }
+    }
+
+    /// The stage at which the way ends, and the services whose intentions matter.
+    fn end(envoy: &Envoy, ip: &str, second: i64) -> (&'static str, Vec<String>) {
+        let now = Timestamp::from_second(second).unwrap();
+        let (checks, services) = follow(envoy, &Upstream::Ip(ip.parse().unwrap()), now);
+        let failed = checks.iter().find(|check| check.outcome == Outcome::Failed);
+        let services = services.into_iter().map(|id| id.service).collect();
+        (failed.map_or("", |check| check.stage), services)
+    }
+
+    #[test]
+    fn the_way_follows_addresses_and_failovers() {
+        let mut envoy = envoy();
+        for ip in ["240.0.0.1", "10.1.2.3"] {
+            assert_eq!(end(&envoy, ip, 0), ("", vec!["backup".to_owned()]));
+        }
+        assert_eq!(end(&envoy, "240.0.0.2", 0).0, "listener");
+        assert_eq!(end(&envoy, "240.0.0.1", 100).0, "certificate");
+        envoy.clusters.remove("1");
+        assert_eq!(
+            end(&envoy, "240.0.0.1", 0),
+            ("endpoints", vec!["api".to_owned()])
+        );
+        envoy.listeners[0].chains[0].next = Next::Routes("missing".into());
+        assert_eq!(end(&envoy, "240.0.0.1", 0).0, "route");
+    }
+}
