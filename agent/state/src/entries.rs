@@ -172,6 +172,15 @@ pub fn kind_names() -> impl Iterator<Item = &'static str> {
     KINDS.iter().map(|kind| kind.name)
 }
 
+/// The fields of all kinds, as paths such as `Routes.*.Match.HTTP.Methods`. `*` is each item of a list or map.
+pub fn field_paths() -> Vec<(&'static str, String)> {
+    let of_kind = |kind: &'static Kind| {
+        let paths = Shape::Object(kind.fields).paths("").into_iter();
+        paths.map(|path| (kind.name, path))
+    };
+    KINDS.iter().flat_map(of_kind).collect()
+}
+
 /// Checks that a kind exists.
 ///
 /// # Errors

@@ -1,6 +1,7 @@
 //! A small mesh that answers the needs of proxies, for the tests of this crate.
 
 mod endpoints;
+mod fields;
 pub(crate) mod golden;
 mod intentions;
 mod settings;
@@ -117,6 +118,19 @@ impl World {
     }
 
     pub(crate) fn try_serve(&self, service: &Service) -> Option<Served> {
+        let (built, encoded) = self.build(service, &Encoder::default());
+        let resources = encoded
+            .iter()
+            .map(|one| ((one.kind, one.name.to_string()), decoded(one)));
+        built.config.is_some().then_some(Served {
+            resources: resources.collect(),
+            encoded,
+            warnings: built.warnings,
+        })
+    }
+
+    /// The last result, and its resources with the endpoints.
+    fn build(&self, service: &Service, encoder: &Encoder) -> (Built, Vec<Arc<Resource>>) {
         let agent = Agent {
             datacenter: "dc1".to_owned(),
             domains: vec!["consul".to_owned()],
@@ -125,39 +139,24 @@ impl World {
             uses_central_config: true,
             exposed_checks: Vec::new(),
         };
-        let (mut facts, encoder) = (BTreeMap::new(), Encoder::default());
+        let mut facts = BTreeMap::new();
         loop {
-            let Built {
-                needs,
-                config,
-                warnings,
-            } = Config::build(service, &agent, &facts, &encoder);
-            let Some(config) = config else {
-                let before = facts.len();
-                facts.extend(
-                    needs
-                        .into_iter()
-                        .map(|need| (need.clone(), self.answer(&need))),
-                );
-                if facts.len() == before {
-                    return None;
-                }
-                continue;
-            };
-            let endpoints = config
-                .assignments
-                .iter()
-                .map(|(name, one)| one.resource(name, &facts));
-            let encoded: Vec<_> = config.resources.iter().cloned().chain(endpoints).collect();
-            let resources = encoded
-                .iter()
-                .map(|one| ((one.kind, one.name.to_string()), decoded(one)))
-                .collect();
-            return Some(Served {
-                resources,
-                encoded,
-                warnings,
-            });
+            let built = Config::build(service, &agent, &facts, encoder);
+            if let Some(config) = &built.config {
+                let endpoints = config.assignments.iter();
+                let endpoints = endpoints.map(|(name, one)| one.resource(name, &facts));
+                let encoded = config.resources.iter().cloned().chain(endpoints).collect();
+                return (built, encoded);
+            }
+            let before = facts.len();
+            for need in &built.needs {
+                facts
+                    .entry(need.clone())
+                    .or_insert_with(|| self.answer(need));
+            }
+            if facts.len() == before {
+                return (built, Vec::new());
+            }
         }
     }
 

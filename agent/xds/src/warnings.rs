@@ -54,22 +54,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
 
 /// One sentence for each field of an entry that proxies do not apply. The entry is in its stored form.
 pub fn entry_warnings(entry: &Value) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for (at, extension) in entry.list("EnvoyExtensions").iter().enumerate() {
-        let effect = match rbac::is_needed(extension) {
-            true => {
-                "makes sidecars, terminating gateways and API gateways deny all incoming traffic"
-            }
-            false => "is skipped",
-        };
-        warnings.push(format!(
-            "EnvoyExtensions[{at}] {effect}, because Envoy extensions are not supported"
-        ));
-    }
-    for (_, path, effect) in FIELDS.iter().filter(|row| row.0 == entry.text("Kind")) {
-        let found = places(entry, path).into_iter();
-        warnings.extend(found.map(|place| format!("{place} {effect}")));
-    }
+    let mut warnings = unsupported(entry);
     for (at, rule) in entry.list("Rules").iter().enumerate() {
         if rule.list("Services").len() > 1 {
             let found = places(
@@ -92,6 +77,27 @@ pub fn entry_warnings(entry: &Value) -> Vec<String> {
         }
     }
     warnings.extend(tls_warnings(entry));
+    warnings
+}
+
+/// The fields that no proxy applies, whatever their value is.
+pub(crate) fn unsupported(entry: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (at, extension) in entry.list("EnvoyExtensions").iter().enumerate() {
+        let effect = match rbac::is_needed(extension) {
+            true => {
+                "makes sidecars, terminating gateways and API gateways deny all incoming traffic"
+            }
+            false => "is skipped",
+        };
+        warnings.push(format!(
+            "EnvoyExtensions[{at}] {effect}, because Envoy extensions are not supported"
+        ));
+    }
+    for (_, path, effect) in FIELDS.iter().filter(|row| entry["Kind"] == row.0) {
+        let found = places(entry, path).into_iter();
+        warnings.extend(found.map(|place| format!("{place} {effect}")));
+    }
     warnings
 }
 
@@ -173,9 +179,6 @@ fn places(root: &Value, path: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-    use std::path::Path;
-
     use serde_json::json;
 
     use super::*;
@@ -270,77 +273,5 @@ mod tests {
                 );
             }
         }
-    }
-
-    /// The words in the string literals of the source files at a path, in lower case and without underscores.
-    fn quoted_words(path: &Path, words: &mut BTreeSet<String>) {
-        if path.file_stem().is_some_and(|name| name == "tests") {
-            return;
-        }
-        if let Ok(files) = std::fs::read_dir(path) {
-            return files.for_each(|file| quoted_words(&file.unwrap().path(), words));
-        }
-        let source = std::fs::read_to_string(path)
-            .unwrap()
-            .replace('_', "")
-            .to_lowercase();
-        let source = source.split("\nmod tests {").next().unwrap();
-        let literals = regex_lite::Regex::new(r#""([a-z0-9.|*/]+)""#).unwrap();
-        for literal in literals.captures_iter(source) {
-            words.extend(literal[1].split(['.', '|', '/']).map(str::to_owned));
-        }
-    }
-
-    /// Compares names only, so it misses a new field with the name of another one.
-    #[test]
-    fn every_field_of_an_entry_is_read_or_listed() {
-        const NOT_FOR_PROXIES: &str = "Meta Description LegacyID LegacyMeta LegacyCreateTime LegacyUpdateTime Precedence \
-            LastTransitionTime AllowEnablingPermissiveMutualTLS";
-        const INSIDE_LISTED_FIELDS: &str =
-            "Arguments ConsulVersion EnvoyVersion VerifyClaims Consumers";
-        let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let entries = agent.join("state/src/entries");
-        let mut known = BTreeSet::new();
-        quoted_words(&agent.join("xds/src"), &mut known);
-        for reader in [
-            "binding",
-            "binding.rs",
-            "central_config.rs",
-            "chain",
-            "chain.rs",
-            "gateways.rs",
-        ] {
-            quoted_words(&entries.join(reader), &mut known);
-        }
-        let exempt = [NOT_FOR_PROXIES, INSIDE_LISTED_FIELDS]
-            .join(" ")
-            .to_lowercase();
-        known.extend(exempt.split_whitespace().map(str::to_owned));
-
-        let schema = |file: &str| std::fs::read_to_string(entries.join(file)).unwrap();
-        let schemas = schema("kinds.rs") + &schema("kinds/gateways.rs");
-        let field = regex_lite::Regex::new(r#"(?:given|always|shown|alias)\(\s*"(\w+)""#).unwrap();
-        // Those of `jwt-provider`, which is listed as a whole, and of the servers' rate limits.
-        let others = [
-            "REMOTE_KEYS:",
-            "JWT_PROVIDER:",
-            "RATES:",
-            "REQUEST_LIMIT:",
-            "RATE_LIMIT:",
-        ];
-        let items = schemas
-            .split("\nconst ")
-            .flat_map(|item| item.split("\npub(super) "));
-        let items = items.filter(|item| !others.iter().any(|name| item.starts_with(name)));
-        let fields = items
-            .flat_map(|item| field.captures_iter(item))
-            .map(|found| found[1].to_owned());
-        let (read, unread): (BTreeSet<_>, BTreeSet<_>) =
-            fields.partition(|name| known.contains(&name.to_lowercase()));
-        assert!(read.contains("Hostnames") && read.contains("ExternalSNI"));
-        assert!(
-            unread.is_empty(),
-            "apply these fields, or add them to FIELDS: {unread:?}"
-        );
     }
 }

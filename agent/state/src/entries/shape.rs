@@ -198,6 +198,18 @@ impl Shape {
         }
     }
 
+    /// The paths of the fields inside a value at `path` that have no fields themselves.
+    pub(super) fn paths(&self, path: &str) -> Vec<String> {
+        match self {
+            Shape::Object(known) => {
+                let inside = |field: &Field| field.shape.paths(&join(path, field.name));
+                known.iter().flat_map(inside).collect()
+            }
+            Shape::List(of @ Shape::Object(_)) | Shape::Map(of) => of.paths(&join(path, "*")),
+            _ => vec![path.to_owned()],
+        }
+    }
+
     /// The value shown for a field that is not set.
     fn empty(&self) -> Value {
         match self {

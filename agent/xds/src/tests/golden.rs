@@ -113,6 +113,28 @@ fn ingress_gateway() {
 }
 
 #[test]
+fn api_gateway() {
+    let mut world = world();
+    world.entry(json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
+    world.entry(json!({"Kind": "file-system-certificate", "Name": "shop", "Certificate": "/shop.pem", "PrivateKey": "/shop.key"}));
+    world.entry(json!({"Kind": "api-gateway", "Name": "edge", "Defaults": {"MaxConnections": 9}, "Listeners": [
+        {"Name": "https", "Port": 443, "Protocol": "http", "TLS": {"Certificates": [{"Kind": "file-system-certificate", "Name": "shop"}]}},
+        {"Name": "sql", "Port": 5432, "Protocol": "tcp"},
+    ]}));
+    let parents = json!([{"Name": "edge"}]);
+    world.entry(json!({"Kind": "http-route", "Name": "shop", "Parents": parents, "Hostnames": ["shop.example"], "Rules": [{
+        "Matches": [{"Path": {"Match": "prefix", "Value": "/api"}, "Method": "GET"}],
+        "Filters": {"URLRewrite": {"Path": "/"}, "Headers": [{"Set": {"x-edge": "1"}}], "TimeoutFilter": {"RequestTimeout": "3s"}},
+        "Services": [{"Name": "api"}],
+    }]}));
+    world.entry(json!({"Kind": "tcp-route", "Name": "db", "Parents": parents, "Services": [{"Name": "db"}]}));
+    assert_golden(
+        "api-gateway",
+        &world.serve(&gateway("api-gateway", "edge", json!({}))),
+    );
+}
+
+#[test]
 fn terminating_gateway() {
     let mut world = World::default();
     world.instance(

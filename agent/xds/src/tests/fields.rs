@@ -1,0 +1,193 @@
+//! No field is ignored silently: changing it in an example of `fields.yaml` must change what the proxy gets.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{World, gateway, sidecar};
+use crate::{Encoder, Need, Resource, warnings};
+use agent_state::CheckStatus::{Passing, Warning};
+use agent_state::{ServiceAddress, entries};
+
+/// Kinds and beginnings of paths that no proxy needs. An empty one stands for all.
+const NOT_FOR_PROXIES: &[(&str, &str)] = &[
+    ("", "Meta"),
+    ("", "Status."),
+    ("bound-api-gateway", ""),
+    ("control-plane-request-limit", ""),
+    ("rate-limit", ""),
+    // Decides whether other entries may be written.
+    ("mesh", "AllowEnablingPermissiveMutualTLS"),
+    ("service-intentions", "Sources.*.Description"),
+    ("service-intentions", "Sources.*.Legacy"),
+    // Each has one valid value, or follows from other fields.
+    ("service-defaults", "UpstreamConfig.Defaults.Name"),
+    ("service-intentions", "Sources.*.Precedence"),
+    ("service-intentions", "Sources.*.Type"),
+    (
+        "service-intentions",
+        "Sources.*.Permissions.*.HTTP.Header.*.Present",
+    ),
+    ("service-router", "Routes.*.Match.HTTP.Header.*.Present"),
+    ("service-router", "Routes.*.Match.HTTP.QueryParam.*.Present"),
+    // A certificate has no sections.
+    ("api-gateway", "Listeners.*.TLS.Certificates.*.SectionName"),
+];
+
+/// The proxy `web`, and config entries.
+#[derive(Clone, Deserialize)]
+struct Example {
+    kind: String,
+    proxy: Value,
+    entries: Vec<Value>,
+}
+
+/// What a proxy gets. The needs have the filters of subsets, which the agent applies.
+#[derive(PartialEq)]
+struct Effect {
+    versions: Vec<u128>,
+    needs: BTreeSet<Need>,
+    warnings: BTreeSet<String>,
+    exposes_checks: bool,
+}
+
+fn examples() -> Vec<Example> {
+    let documents = serde_yaml::Deserializer::from_str(include_str!("fields.yaml"));
+    let example = |document| {
+        let mut yaml = serde_yaml::Value::deserialize(document).unwrap();
+        yaml.apply_merge().unwrap();
+        let mut example: Example = serde_yaml::from_value(yaml).unwrap();
+        for entry in &mut example.entries {
+            *entry = entries::body(&entries::read(entry.take()).unwrap());
+        }
+        example
+    };
+    documents.map(example).collect()
+}
+
+impl Example {
+    /// While the resources are held, the encoder need not encode them again.
+    fn effect(&self, encoder: &Encoder) -> (Effect, Vec<Arc<Resource>>) {
+        let mut world = World {
+            entries: self.entries.clone(),
+            ..World::default()
+        };
+        let plain = |kind, name| gateway(kind, name, json!({}));
+        world
+            .instance("dc1", "10.0.1.1", sidecar("api", json!({})), Warning)
+            .instance("dc1", "10.0.2.1", sidecar("db", json!({})), Passing)
+            .instance("dc1", "billing.example", plain("", "billing"), Passing)
+            .instance("dc2", "10.1.0.1", plain("mesh-gateway", "border"), Passing);
+        let mut service = match self.kind.as_str() {
+            "connect-proxy" => sidecar("web", self.proxy.clone()),
+            kind => gateway(kind, "web", self.proxy.clone()),
+        };
+        let (address, port) = ("192.0.2.1".to_owned(), 443);
+        (service.tagged_addresses).insert("wan".to_owned(), ServiceAddress { address, port });
+        let (built, resources) = world.build(&service, encoder);
+        let effect = Effect {
+            versions: resources.iter().map(|one| one.version).collect(),
+            needs: built.needs,
+            warnings: built.warnings,
+            exposes_checks: built.config.is_some_and(|config| config.exposes_checks),
+        };
+        (effect, resources)
+    }
+}
+
+/// Changes each value at a path, and returns whether there is one.
+fn change(value: &mut Value, path: &[&str]) -> bool {
+    let any = |found: bool, inner: &mut Value| change(inner, &path[1..]) || found;
+    match (path.first(), value) {
+        (Some(&"*"), Value::Array(items)) => return items.iter_mut().fold(false, any),
+        (Some(&"*"), Value::Object(items)) => return items.values_mut().fold(false, any),
+        (Some(step), value) => return value.get_mut(step).into_iter().fold(false, any),
+        (None, Value::Null) => return false,
+        (None, Value::Bool(flag)) => *flag = !*flag,
+        (None, Value::Number(number)) => *number = (number.as_u64().unwrap_or(0) + 1).into(),
+        (None, Value::String(text)) => text.push('x'),
+        (None, several) => *several = Value::Null,
+    }
+    true
+}
+
+/// Whether writing an entry with this field gives a warning.
+fn is_warned_about(kind: &str, path: &str) -> bool {
+    let mut entry = path.rsplit('.').fold(json!("x"), |inner, step| match step {
+        "*" => json!([inner]),
+        name => json!({name: inner}),
+    });
+    entry["Kind"] = kind.into();
+    if kind == "jwt-provider" {
+        // It is required.
+        entry["JSONWebKeySet"] = "x".into();
+    }
+    !warnings::unsupported(&entry).is_empty()
+}
+
+#[test]
+fn each_field_of_each_entry_is_applied_or_warned_about_or_not_for_proxies() {
+    let (examples, encoder) = (examples(), Encoder::default());
+    let unchanged: Vec<_> = examples.iter().map(|one| one.effect(&encoder)).collect();
+    for (effect, _) in &unchanged {
+        assert!(!effect.versions.is_empty(), "{:?}", effect.warnings);
+    }
+    let is_applied = |kind: &str, path: &str| {
+        let path: Vec<&str> = path.split('.').collect();
+        examples.iter().zip(&unchanged).any(|(example, before)| {
+            let mut example = example.clone();
+            let of_kind = example.entries.iter_mut().filter(|one| one["Kind"] == kind);
+            of_kind.fold(false, |found, entry| change(entry, &path) || found)
+                && example.effect(&encoder).0 != before.0
+        })
+    };
+    let mut ignored = entries::field_paths();
+    assert!(ignored.contains(&("service-splitter", "Splits.*.Weight".to_owned())));
+    ignored.retain(|(kind, path)| {
+        let mut marks = NOT_FOR_PROXIES.iter();
+        !marks.any(|(of, start)| ["", kind].contains(of) && path.starts_with(start))
+            && !is_warned_about(kind, path)
+            && !is_applied(kind, path)
+    });
+    assert!(
+        ignored.is_empty(),
+        "apply these fields and add them to fields.yaml, or list them in warnings.rs: {ignored:#?}"
+    );
+}
+
+/// The JSON pointers of the values that are neither lists nor objects.
+fn leaves(value: &Value, at: String) -> Vec<String> {
+    let below = |(step, inner): (String, &Value)| leaves(inner, format!("{at}/{step}"));
+    match value {
+        Value::Array(items) => (0..)
+            .map(|n| n.to_string())
+            .zip(items)
+            .flat_map(below)
+            .collect(),
+        Value::Object(items) => items
+            .keys()
+            .cloned()
+            .zip(items.values())
+            .flat_map(below)
+            .collect(),
+        _ => vec![at],
+    }
+}
+
+#[test]
+fn each_setting_of_a_registration_is_applied() {
+    let encoder = Encoder::default();
+    for example in examples()
+        .iter()
+        .filter(|one| one.entries.is_empty() || one.proxy["Config"].is_object())
+    {
+        let before = example.effect(&encoder);
+        for pointer in leaves(&example.proxy, String::new()) {
+            let mut example = example.clone();
+            change(example.proxy.pointer_mut(&pointer).unwrap(), &[]);
+            assert!(example.effect(&encoder).0 != before.0, "{pointer}");
+        }
+    }
+}
