@@ -407,7 +407,7 @@ impl Local {
     }
 
     /// The checks that a proxy exposes, in the form of `Expose.Paths`.
-    pub fn exposed_checks(&self, proxy_id: &str) -> Vec<serde_json::Value> {
+    pub fn exposed_checks(&self, proxy_id: &str) -> Vec<agent_xds::ExposedPath> {
         self.table().exposed_checks(proxy_id)
     }
 

@@ -292,6 +292,9 @@ fn fact_of(need: &Need, answer: Answer) -> Result<Fact, Error> {
             });
             Fact::Entries(with_age.collect())
         }
+        (Need::IntentionsTo(_) | Need::IntentionsFrom(_), Answer::Entries(found)) => {
+            Fact::intentions(found.iter().map(|one| entries::body(one)))
+        }
         (_, Answer::Entries(found)) => {
             Fact::Entries(found.iter().map(|one| entries::body(one)).collect())
         }

@@ -10,6 +10,7 @@ use crate::assignment::Assignment;
 use crate::encode::{Draft, Encoder, Kind, Resource};
 use crate::facts::{Fact, Facts, Need, View};
 use crate::fields::Fields as _;
+use crate::model::{ExposedPath, Mesh, Proxy, Read as _, Settings};
 use crate::proxies;
 use agent_state::entries::{central_config, chain};
 use agent_state::{Service, topology};
@@ -27,8 +28,8 @@ pub struct Agent {
     pub allows_by_default: bool,
     /// Whether `proxy-defaults` and `service-defaults` are merged into the registration.
     pub uses_central_config: bool,
-    /// The agent's checks that go through this proxy, in the form of `Expose.Paths`.
-    pub exposed_checks: Vec<Value>,
+    /// The agent's checks that go through this proxy.
+    pub exposed_checks: Vec<ExposedPath>,
 }
 
 /// The result of [`Config::build`].
@@ -59,9 +60,9 @@ pub(crate) struct Builder<'a> {
     /// The registration of the proxy.
     pub(crate) service: &'a Service,
     /// Its `Proxy`, merged with central configuration.
-    pub(crate) proxy: &'a Value,
+    pub(crate) proxy: &'a Proxy,
     /// The `mesh` entry.
-    pub(crate) mesh: &'a Value,
+    pub(crate) mesh: &'a Mesh,
     pub(crate) trust_domain: &'a str,
     /// The trusted roots, in PEM.
     pub(crate) roots: &'a str,
@@ -99,7 +100,7 @@ impl Config {
         encoder: &Encoder,
     ) -> Option<Self> {
         let proxy = merged(service, &topology::proxy(service), agent, view);
-        let mesh = view.entry("mesh", "mesh");
+        let mesh = view.entry::<Mesh>("mesh").unwrap_or_default();
         let Fact::Roots {
             trust_domain,
             certificates,
@@ -112,17 +113,17 @@ impl Config {
             agent,
             service,
             proxy: &proxy,
-            mesh,
+            mesh: &mesh,
             trust_domain,
             roots: certificates,
             drafts: BTreeMap::new(),
             assignments: BTreeMap::new(),
         };
-        builder.check_tls(mesh.field("TLS").field("Incoming"));
-        builder.check_tls(mesh.field("TLS").field("Outgoing"));
+        builder.check_tls(&mesh.tls.incoming);
+        builder.check_tls(&mesh.tls.outgoing);
         proxies::build(&mut builder).filter(|()| view.is_complete())?;
         let mut config = Self {
-            exposes_checks: proxy.field("Expose").flag("Checks"),
+            exposes_checks: proxy.expose.checks,
             ..Self::default()
         };
         for ((kind, name), draft) in &builder.drafts {
@@ -152,17 +153,19 @@ impl Config {
 }
 
 /// The `Proxy` of a registration, merged with central configuration if the agent does that.
-pub(crate) fn merged(service: &Service, proxy: &Value, agent: &Agent, view: &View<'_>) -> Value {
+pub(crate) fn merged(service: &Service, proxy: &Value, agent: &Agent, view: &View<'_>) -> Proxy {
     match identity(service) {
-        Some(name) if agent.uses_central_config => central_config::merged(name, proxy, view),
-        _ => proxy.clone(),
+        Some(name) if agent.uses_central_config => {
+            Proxy::from_json(&central_config::merged(name, proxy, view))
+        }
+        _ => Proxy::from_json(proxy),
     }
 }
 
 impl<'a> Builder<'a> {
     /// `Proxy.Config`.
-    pub(crate) fn settings(&self) -> &'a Value {
-        self.proxy.object("Config")
+    pub(crate) fn settings(&self) -> &'a Settings {
+        &self.proxy.config
     }
 
     /// The service that the proxy acts as.

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::chain::Chain;
 use crate::instances::{Instances, Selection};
+use crate::model::{Chain, Entry, Read, ServiceIntentions};
 use agent_state::ServiceGroup;
 use agent_state::entries::chain::{ChainRequest, EntryLookup};
 use agent_state::entries::gateways::GatewayService;
@@ -32,9 +32,9 @@ pub enum Need {
     },
     /// [`Fact::Entries`] of this kind.
     Entries(&'static str),
-    /// [`Fact::Entries`] with the intentions that have this destination.
+    /// [`Fact::Intentions`] that have this destination.
     IntentionsTo(String),
-    /// [`Fact::Entries`] with the intentions that have this source.
+    /// [`Fact::Intentions`] that have this source.
     IntentionsFrom(String),
     /// [`Fact::Chain`].
     Chain(ChainRequest),
@@ -70,8 +70,10 @@ pub enum Fact {
         /// In PEM.
         private_key: String,
     },
-    /// Config entries.
+    /// Config entries as they are stored, which the merge with central configuration and the binding of routes need.
     Entries(Vec<Value>),
+    /// Intentions, by destination.
+    Intentions(Vec<ServiceIntentions>),
     /// A discovery chain.
     Chain(Chain),
     /// Instances with their health.
@@ -85,6 +87,11 @@ pub enum Fact {
 }
 
 impl Fact {
+    /// The intentions of `service-intentions` entries.
+    pub fn intentions(entries: impl Iterator<Item = Value>) -> Self {
+        Self::Intentions(entries.map(|one| Read::from_json(&one)).collect())
+    }
+
     /// Whether replacing this fact changes more than the endpoints of clusters.
     pub fn changes_config(&self, new: &Self) -> bool {
         match (self, new) {
@@ -151,8 +158,20 @@ impl<'a> View<'a> {
         }
     }
 
-    /// A config entry; null if there is none.
-    pub(crate) fn entry(&self, kind: &'static str, name: &str) -> &'a Value {
+    /// Intentions; `None` if they cannot be read.
+    pub(crate) fn intentions(&self, need: Need) -> Option<&'a [ServiceIntentions]> {
+        match self.get(need)? {
+            Fact::Intentions(intentions) => Some(intentions),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn entry<T: Entry>(&self, name: &str) -> Option<T> {
+        T::read(self.stored(T::KIND, name))
+    }
+
+    /// A config entry as it is stored; null if there is none.
+    pub(crate) fn stored(&self, kind: &'static str, name: &str) -> &'a Value {
         let name = name.to_lowercase();
         let found = self.entries(Need::Entry { kind, name });
         found.and_then(<[Value]>::first).unwrap_or(&Value::Null)
@@ -197,7 +216,7 @@ impl EntryLookup for View<'_> {
     fn find(&self, kind: &str, name: &str) -> Option<Value> {
         let kinds = ["proxy-defaults", "service-defaults"];
         let kind = kinds.into_iter().find(|known| *known == kind)?;
-        Some(self.entry(kind, name).clone()).filter(Value::is_object)
+        Some(self.stored(kind, name).clone()).filter(Value::is_object)
     }
 
     fn of_kind(&self, _: &str) -> Vec<Value> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use crate::fields::Fields as _;
+use crate::model::{Proxy, Read as _};
 use agent_state::{CheckStatus, ServiceHealth, topology};
 
 /// The tagged address under which consul-k8s registers the ClusterIP of a Service.
@@ -133,7 +133,7 @@ fn is_dialed_directly(row: &ServiceHealth) -> bool {
     // Most registrations need not be parsed.
     let mesh = row.service.mesh.as_ref();
     mesh.is_some_and(|mesh| mesh.proxy.contains("\"DialedDirectly\":true"))
-        && (topology::proxy(&row.service).field("TransparentProxy")).flag("DialedDirectly")
+        && (Proxy::from_json(&topology::proxy(&row.service)).transparent_proxy).dialed_directly
 }
 
 impl Instance {

@@ -4,13 +4,13 @@
 //! facts it needs. An [`Encoder`] turns them into protobuf. A [`Stream`] decides what to send, and when.
 
 // What goes in.
-mod chain;
 mod facts;
-mod fields;
 mod instances;
+mod model;
 
 // From there to resources: one module for each kind of proxy, and the parts that they share.
 mod config;
+mod fields;
 mod parts;
 mod proxies;
 mod warnings;
@@ -25,11 +25,11 @@ mod stream;
 mod tests;
 
 pub use assignment::Assignment;
-pub use chain::Chain;
 pub use config::{Agent, Built, Config, identity};
 pub use encode::{Encoder, Error, Kind, Resource};
 pub use facts::{Fact, Facts, Need};
 pub use instances::{Instances, Selection, Source};
+pub use model::{Chain, ExposedPath, ServiceIntentions};
 pub use stream::{Rejection, Stream, TooManyNames};
 pub use warnings::entry_warnings;
 

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::config::Builder;
 use crate::encode::TYPE_PREFIX;
-use crate::fields::{Fields as _, extend, seconds};
+use crate::fields::{extend, seconds};
 
 /// The protocol of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,7 +72,7 @@ pub(crate) fn single_address(ip: IpAddr) -> Value {
 impl Builder<'_> {
     /// Tells Envoy to get a resource from this stream.
     fn source(&self) -> Value {
-        let timeout = self.settings().millis("xds_fetch_timeout_ms").map(seconds);
+        let timeout = self.settings().xds_fetch_timeout_ms.map(seconds);
         json!({"ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": timeout})
     }
 }

@@ -1,6 +1,6 @@
 //! The resources of each kind of proxy.
 
-pub(crate) mod api_gateway;
+mod api_gateway;
 pub(crate) mod ingress;
 mod mesh_gateway;
 mod sidecar;

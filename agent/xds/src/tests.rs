@@ -176,12 +176,10 @@ impl World {
                 Fact::Entries(self.find(kind, name).into_iter().collect())
             }
             Need::Entries(kind) => Fact::Entries(self.of_kind(kind)),
-            Need::IntentionsTo(name) => Fact::Entries(
-                intentions()
-                    .filter(|one| ["*", name].contains(&one.text("Name")))
-                    .collect(),
-            ),
-            Need::IntentionsFrom(_) => Fact::Entries(intentions().collect()),
+            Need::IntentionsTo(name) => {
+                Fact::intentions(intentions().filter(|one| ["*", name].contains(&one.text("Name"))))
+            }
+            Need::IntentionsFrom(_) => Fact::intentions(intentions()),
             Need::Chain(request) => match chain::compile(request, TRUST_DOMAIN, self) {
                 Ok(chain) => {
                     let at = self

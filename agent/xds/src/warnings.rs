@@ -2,11 +2,15 @@
 
 use serde_json::Value;
 
-use crate::fields::Fields as _;
-use crate::parts::{rbac, tls};
-use crate::proxies::{api_gateway, ingress, terminating};
+use crate::model::{
+    ApiGateway, Entry as _, GatewayRoute, IngressGateway, Mesh, ProxyDefaults, Read as _,
+    TerminatingGateway, Tls,
+};
+use crate::parts::tls;
+use crate::proxies::{ingress, terminating};
+use agent_state::entries::binding::HTTP_ROUTE;
 use agent_state::entries::central_config::is_empty;
-use agent_state::entries::gateways::INGRESS;
+use agent_state::entries::gateways::API;
 
 const NO_PEERING: &str = "has no effect, because cluster peering is not supported";
 const PEER_TARGET: &str = "leads to no instances, because cluster peering is not supported";
@@ -55,36 +59,24 @@ const FIELDS: &[(&str, &str, &str)] = &[
 /// One sentence for each field of an entry that proxies do not apply. The entry is in its stored form.
 pub fn entry_warnings(entry: &Value) -> Vec<String> {
     let mut warnings = unsupported(entry);
-    for (at, rule) in entry.list("Rules").iter().enumerate() {
-        if rule.list("Services").len() > 1 {
-            let found = places(
-                rule,
-                "Services.*.Filters.URLRewrite|RetryFilter|TimeoutFilter",
-            );
-            warnings.extend(found.into_iter().map(|place| {
-                format!("Rules[{at}].{place} has no effect in a rule with several services: move it to the Filters of the rule")
-            }));
-        }
-    }
-    for (at, listener) in entry.list("Listeners").iter().enumerate() {
-        if listener.text("Protocol") == "tcp" {
-            let found = places(listener, "Hostname|MaxRequestHeadersKB").into_iter();
-            warnings.extend(
-                found.map(|place| {
-                    format!("Listeners[{at}].{place} has no effect on a tcp listener")
-                }),
-            );
-        }
-    }
-    warnings.extend(tls_warnings(entry));
+    warnings.extend(match entry["Kind"].as_str().unwrap_or_default() {
+        Mesh::KIND => of_mesh(&Mesh::from_json(entry)),
+        IngressGateway::KIND => of_ingress(&IngressGateway::from_json(entry)),
+        TerminatingGateway::KIND => of_terminating(&TerminatingGateway::from_json(entry)),
+        API => of_api_gateway(&ApiGateway::from_json(entry)),
+        HTTP_ROUTE => of_http_route(&GatewayRoute::from_json(entry)),
+        _ => Vec::new(),
+    });
     warnings
 }
 
 /// The fields that no proxy applies, whatever their value is.
 pub(crate) fn unsupported(entry: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (at, extension) in entry.list("EnvoyExtensions").iter().enumerate() {
-        let effect = match rbac::is_needed(extension) {
+    // `service-defaults` has the same field.
+    let extensions = ProxyDefaults::from_json(entry).envoy_extensions;
+    for (at, extension) in extensions.iter().enumerate() {
+        let effect = match extension.is_needed() {
             true => {
                 "makes sidecars, terminating gateways and API gateways deny all incoming traffic"
             }
@@ -101,42 +93,94 @@ pub(crate) fn unsupported(entry: &Value) -> Vec<String> {
     warnings
 }
 
-/// TLS settings that are not valid, not complete, or without effect.
-fn tls_warnings(entry: &Value) -> Vec<String> {
+fn of_mesh(mesh: &Mesh) -> Vec<String> {
+    let both = [
+        ("Incoming", &mesh.tls.incoming),
+        ("Outgoing", &mesh.tls.outgoing),
+    ];
+    let warning = |(name, tls)| Some(format!("TLS.{name}: {}", tls::problem(tls)?));
+    both.into_iter().filter_map(warning).collect()
+}
+
+fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
     let mut warnings = Vec::new();
-    for direction in ["Incoming", "Outgoing"] {
-        let problem = tls::problem(entry.field("TLS").field(direction));
-        warnings.extend(problem.map(|problem| format!("TLS.{direction}: {problem}")));
-    }
-    for (at, listener) in entry.list("Listeners").iter().enumerate() {
-        let is_ingress = entry.text("Kind") == INGRESS;
-        let settings = match is_ingress {
-            true => ingress::tls_settings(entry, listener),
-            false => api_gateway::tls_settings(entry, listener),
-        };
-        let has_sds = |tls: &Value| tls.field("SDS").given("CertResource").is_some();
-        let has_tls = settings.flag("Enabled")
-            || has_sds(&settings)
-            || !listener.field("TLS").list("Certificates").is_empty()
-            || listener
-                .list("Services")
-                .iter()
-                .any(|one| has_sds(one.field("TLS")));
-        let problem = match has_tls {
-            true => tls::problem(&settings),
-            false => tls::has_parameters(&settings)
-                .then_some("TLS versions and cipher suites have no effect, because it serves plaintext: set TLS.Enabled"),
-        };
-        warnings.extend(problem.map(|problem| format!("Listeners[{at}]: {problem}")));
-        if is_ingress && !ingress::has_complete_sds(&settings, listener) {
+    for (at, listener) in gateway.listeners.iter().enumerate() {
+        let settings = listener.tls.or(&gateway.tls);
+        let mut services = listener.services.iter();
+        let has_certificate = services.any(|one| one.tls.sds.cert_resource.is_some());
+        warnings.extend(of_listener_tls(at, &settings, has_certificate));
+        if !ingress::has_complete_sds(&settings, listener) {
             warnings.push(format!("Listeners[{at}] {}", ingress::INCOMPLETE_SDS));
         }
     }
-    for (at, service) in entry.list("Services").iter().enumerate() {
-        let problem = terminating::tls_problem(service.text("CAFile"), service.text("SNI"));
-        warnings.extend(problem.map(|problem| format!("Services[{at}] {problem}")));
+    warnings
+}
+
+fn of_terminating(gateway: &TerminatingGateway) -> Vec<String> {
+    let services = gateway.services.iter().enumerate();
+    let warnings = services.filter_map(|(at, service)| {
+        let problem = terminating::tls_problem(&service.ca_file, &service.sni)?;
+        Some(format!("Services[{at}] {problem}"))
+    });
+    warnings.collect()
+}
+
+fn of_api_gateway(gateway: &ApiGateway) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (at, listener) in gateway.listeners.iter().enumerate() {
+        for (field, is_set) in [
+            ("Hostname", listener.hostname.is_some()),
+            (
+                "MaxRequestHeadersKB",
+                listener.max_request_headers_kb.is_some(),
+            ),
+        ] {
+            if is_set && listener.protocol == "tcp" {
+                warnings.push(format!(
+                    "Listeners[{at}].{field} has no effect on a tcp listener"
+                ));
+            }
+        }
+        let has_certificate = !listener.tls.certificates.is_empty();
+        warnings.extend(of_listener_tls(
+            at,
+            &gateway.tls_of(listener),
+            has_certificate,
+        ));
     }
     warnings
+}
+
+fn of_http_route(route: &GatewayRoute) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let rules = route.rules.iter().enumerate();
+    for (at, rule) in rules.filter(|(_, rule)| rule.services.len() > 1) {
+        for (number, service) in rule.services.iter().enumerate() {
+            let filters = &service.filtering.filters;
+            let fields = [
+                ("URLRewrite", filters.url_rewrite.is_some()),
+                ("RetryFilter", filters.retry_filter.is_some()),
+                ("TimeoutFilter", filters.timeout_filter.is_some()),
+            ];
+            warnings.extend(fields.iter().filter(|(_, is_set)| *is_set).map(|(field, _)| {
+                format!("Rules[{at}].Services[{number}].Filters.{field} has no effect in a rule with several services: move it to the Filters of the rule")
+            }));
+        }
+    }
+    warnings
+}
+
+/// Versions and cipher suites that are not valid, or without effect. `has_certificate`: one besides those of `settings`.
+fn of_listener_tls(at: usize, settings: &Tls, has_certificate: bool) -> Option<String> {
+    let problem = match has_certificate || settings.enabled || settings.sds.cert_resource.is_some()
+    {
+        true => tls::problem(settings)?,
+        false if settings.has_parameters() => {
+            "TLS versions and cipher suites have no effect, because it serves plaintext: set TLS.Enabled"
+        }
+        false => return None,
+    };
+    Some(format!("Listeners[{at}]: {problem}"))
 }
 
 /// The places at which a path leads to a value that asks for more than what proxies do anyway.

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Table;
 use crate::service_definition::{CheckDefinition, Kind};
 use agent_client::Address;
 use agent_client::fetch::{parse_url, userinfo};
 use agent_state::Service;
+use agent_xds::ExposedPath;
 
 const GRPC_HEALTH_PATH: &str = "/grpc.health.v1.Health/Check";
 
@@ -105,19 +106,18 @@ impl Table {
         is_new
     }
 
-    /// The exposed checks of a proxy, in the form of `Expose.Paths`.
-    pub(in crate::local) fn exposed_checks(&self, proxy_id: &str) -> Vec<Value> {
+    /// The exposed checks of a proxy.
+    pub(in crate::local) fn exposed_checks(&self, proxy_id: &str) -> Vec<ExposedPath> {
         let checks = self.checks.values();
         let own = checks.filter(|c| matches!(&c.exposure, Exposure::Through(id) if id == proxy_id));
         own.filter_map(|check| {
             let target = Target::of(&check.definition.kind)?;
-            Some(json!({
-                "ListenerPort": check.row.exposed_port,
-                "Path": target.path,
-                "LocalPathPort": target.port,
-                "Protocol": target.protocol,
-                "ParsedFromCheck": true,
-            }))
+            Some(ExposedPath::of_check(
+                check.row.exposed_port,
+                &target.path,
+                target.port,
+                target.protocol,
+            ))
         })
         .collect()
     }

@@ -12,14 +12,21 @@ use crate::encode::Kind;
 use crate::facts::Need;
 use crate::fields::{Fields as _, extend, seconds};
 use crate::instances::{Network, Selection, Source};
+use crate::model::{Limits, LoadBalancer, PassiveHealthCheck, Subset};
 use agent_state::{CheckStatus, ServiceGroup};
 
 /// Consul's default.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster that has no endpoints yet.
-pub(crate) fn new(name: &str, connect_timeout: Option<Duration>, protocol: Protocol) -> Value {
-    let timeout = connect_timeout.filter(|timeout| !timeout.is_zero());
+pub(crate) fn new(
+    name: &str,
+    connect_timeout: Option<impl Into<Duration>>,
+    protocol: Protocol,
+) -> Value {
+    let timeout = connect_timeout
+        .map(Into::into)
+        .filter(|timeout| !timeout.is_zero());
     let mut cluster =
         json!({"name": name, "connect_timeout": seconds(timeout.unwrap_or(CONNECT_TIMEOUT))});
     if protocol.is_http2() {
@@ -33,7 +40,7 @@ pub(crate) fn new(name: &str, connect_timeout: Option<Duration>, protocol: Proto
 
 /// Gives a cluster one fixed endpoint.
 pub(crate) fn set_address(cluster: &mut Value, address: Value) {
-    let host = address.field("socket_address").given("address");
+    let host = address["socket_address"]["address"].as_str();
     let is_name = host.is_some_and(|host| host.parse::<IpAddr>().is_err());
     set_endpoints(cluster, vec![json!({"endpoint": {"address": address}})]);
     if is_name {
@@ -50,18 +57,18 @@ pub(crate) fn set_original_destination(cluster: &mut Value) {
 }
 
 /// Applies the `LoadBalancer` of a resolver.
-pub(crate) fn set_balancer(cluster: &mut Value, balancer: &Value) {
-    let ring = balancer.field("RingHashConfig");
-    let more = match balancer.text("Policy") {
+pub(crate) fn set_balancer(cluster: &mut Value, balancer: &LoadBalancer) {
+    let ring = &balancer.ring_hash_config;
+    let more = match balancer.policy.as_str() {
         "least_request" => {
-            let choices = balancer.field("LeastRequestConfig").positive("ChoiceCount");
+            let choices = balancer.least_request_config.choice_count;
             json!({"lb_policy": "LEAST_REQUEST", "least_request_lb_config": {"choice_count": choices}})
         }
         "ring_hash" => json!({
             "lb_policy": "RING_HASH",
             "ring_hash_lb_config": {
-                "minimum_ring_size": ring.positive("MinimumRingSize"),
-                "maximum_ring_size": ring.positive("MaximumRingSize"),
+                "minimum_ring_size": ring.minimum_ring_size,
+                "maximum_ring_size": ring.maximum_ring_size,
             },
         }),
         "maglev" => json!({"lb_policy": "MAGLEV"}),
@@ -72,40 +79,36 @@ pub(crate) fn set_balancer(cluster: &mut Value, balancer: &Value) {
 }
 
 /// Applies `Limits` and `PassiveHealthCheck` of an upstream.
-pub(crate) fn set_limits(cluster: &mut Value, settings: &Value) {
-    let (limits, check) = (
-        settings.object("Limits"),
-        settings.object("PassiveHealthCheck"),
-    );
+pub(crate) fn set_limits(cluster: &mut Value, limits: &Limits, check: Option<&PassiveHealthCheck>) {
     let mut thresholds = json!({});
     let given = json!({
-        "max_connections": limits.number("MaxConnections"),
-        "max_pending_requests": limits.number("MaxPendingRequests"),
-        "max_requests": limits.number("MaxConcurrentRequests"),
+        "max_connections": limits.max_connections,
+        "max_pending_requests": limits.max_pending_requests,
+        "max_requests": limits.max_concurrent_requests,
     });
     extend(&mut thresholds, given);
     if thresholds != json!({}) {
         cluster["circuit_breakers"] = json!({"thresholds": [thresholds]});
     }
     cluster["outlier_detection"] = match check {
-        Value::Null => json!({}),
-        check => json!({
-            "interval": check.duration("Interval").map(seconds),
-            "consecutive_5xx": check.positive("Consecutive5xx").or(check.positive("MaxFailures")),
-            "enforcing_consecutive_5xx": check.number("EnforcingConsecutive5xx"),
-            "consecutive_gateway_failure": check.positive("ConsecutiveGatewayFailure"),
-            "enforcing_consecutive_gateway_failure": check.number("EnforcingConsecutiveGatewayFailure"),
-            "max_ejection_percent": check.number("MaxEjectionPercent"),
-            "base_ejection_time": check.duration("BaseEjectionTime").map(seconds),
+        None => json!({}),
+        Some(check) => json!({
+            "interval": check.interval.map(seconds),
+            "consecutive_5xx": check.consecutive_5xx.or(check.max_failures),
+            "enforcing_consecutive_5xx": check.enforcing_consecutive_5xx,
+            "consecutive_gateway_failure": check.consecutive_gateway_failure,
+            "enforcing_consecutive_gateway_failure": check.enforcing_consecutive_gateway_failure,
+            "max_ejection_percent": check.max_ejection_percent,
+            "base_ejection_time": check.base_ejection_time.map(seconds),
         }),
     };
 }
 
-/// The instances of a subset of a resolver; all instances if `subset` is null.
-pub(crate) fn of_subset(all: Selection, subset: &Value, network: Network) -> Assignment {
-    let filter = subset.text("Filter").to_owned();
+/// The instances of a subset of a resolver.
+pub(crate) fn of_subset(all: Selection, subset: &Subset, network: Network) -> Assignment {
+    let filter = subset.filter.clone();
     Assignment {
-        worst: match subset.flag("OnlyPassing") {
+        worst: match subset.only_passing {
             true => CheckStatus::Passing,
             false => CheckStatus::Warning,
         },
@@ -124,7 +127,7 @@ impl Builder<'_> {
         cluster["common_lb_config"] = json!({"healthy_panic_threshold": {}});
         match self.with_host_names(&assignment) {
             Some(endpoints) => {
-                let is_strict = self.settings().text("envoy_dns_discovery_type");
+                let is_strict = &self.settings().envoy_dns_discovery_type;
                 let is_strict =
                     is_strict.eq_ignore_ascii_case("strict_dns") || endpoints.len() != 1;
                 set_endpoints(&mut cluster, endpoints);

@@ -6,14 +6,15 @@ use serde_json::{Value, json};
 use crate::encode::{self, Error, Kind, TYPE_PREFIX};
 use crate::facts::View;
 use crate::fields::Fields as _;
+use crate::model::Settings;
 
 const TRACING: &str = "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.Tracing";
 
-/// The resource in a key of `settings`, with the field names of Envoy's documentation. `None`, with a warning, if it is not
+/// The resource in the text of a key, with the field names of Envoy's documentation. `None`, with a warning, if it is not
 /// valid.
-pub(crate) fn resource(view: &View<'_>, settings: &Value, key: &str, kind: Kind) -> Option<Value> {
-    let resource = parse(view, settings, key, kind.type_url())?;
-    if resource.given("name").is_none() {
+pub(crate) fn resource(view: &View<'_>, key: &str, text: &str, kind: Kind) -> Option<Value> {
+    let resource = parse(view, key, text, kind.type_url())?;
+    if resource.text("name").is_empty() {
         view.warn(format!("{key} is not applied: give it a name"));
         return None;
     }
@@ -21,12 +22,13 @@ pub(crate) fn resource(view: &View<'_>, settings: &Value, key: &str, kind: Kind)
 }
 
 /// The tracing of connection managers, if it is set and valid.
-pub(crate) fn tracing(view: &View<'_>, settings: &Value) -> Option<Value> {
-    parse(view, settings, "envoy_listener_tracing_json", TRACING)
+pub(crate) fn tracing(view: &View<'_>, settings: &Settings) -> Option<Value> {
+    let text = settings.envoy_listener_tracing_json.as_ref()?;
+    parse(view, "envoy_listener_tracing_json", text, TRACING)
 }
 
-fn parse(view: &View<'_>, settings: &Value, key: &str, type_url: &str) -> Option<Value> {
-    let (text, descriptor) = (settings.given(key)?, encode::descriptor(type_url)?);
+fn parse(view: &View<'_>, key: &str, text: &str, type_url: &str) -> Option<Value> {
+    let descriptor = encode::descriptor(type_url)?;
     let parse = || -> Result<Value, Error> {
         let mut json: Value = serde_json::from_str(text)?;
         if let Some(fields) = json.as_object_mut() {

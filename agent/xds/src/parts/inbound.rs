@@ -42,11 +42,8 @@ impl Builder<'_> {
     /// Adds a listener with such chains. A faulty log format or tracer must not keep new intentions from it.
     pub(crate) fn add_inbound_listener(&mut self, listener: Value) {
         let mut fallback = listener.clone();
-        let has_tracer = self
-            .settings()
-            .given("envoy_listener_tracing_json")
-            .is_some();
-        if has_tracer || self.proxy.field("AccessLogs").flag("Enabled") {
+        let has_tracer = self.settings().envoy_listener_tracing_json.is_some();
+        if has_tracer || self.proxy.access_logs.enabled {
             remove_telemetry(&mut fallback);
         }
         self.add_with_intentions(Kind::Listener, listener, fallback);
@@ -80,15 +77,14 @@ impl Builder<'_> {
 
     /// Makes a connection manager normalise each request as the `mesh` entry says.
     pub(crate) fn normalize_requests(&self, manager: &mut Value) {
-        let incoming = self.mesh.field("HTTP").field("Incoming");
-        let settings = incoming.field("RequestNormalization");
+        let settings = &self.mesh.http.incoming.request_normalization;
         let normalization = json!({
-            "normalize_path": !settings.flag("InsecureDisablePathNormalization"),
-            "merge_slashes": settings.flag("MergeSlashes").then_some(true),
-            "path_with_escaped_slashes_action": settings.given("PathWithEscapedSlashesAction"),
+            "normalize_path": !settings.insecure_disable_path_normalization,
+            "merge_slashes": settings.merge_slashes.then_some(true),
+            "path_with_escaped_slashes_action": settings.path_with_escaped_slashes_action,
         });
         extend(manager, normalization);
-        if let Some(action) = settings.given("HeadersWithUnderscoresAction") {
+        if let Some(action) = settings.headers_with_underscores_action.as_deref() {
             manager["common_http_protocol_options"]["headers_with_underscores_action"] =
                 action.into();
         }
@@ -115,7 +111,7 @@ impl Builder<'_> {
         let mut filter = self.http_proxy(inbound.stat_prefix, inbound.routes, inbound.protocol);
         let manager = &mut filter["typed_config"];
         self.guard_requests(manager, json!({"action": "ALLOW"}));
-        let hides_client = self.mesh.field("HTTP").flag("SanitizeXForwardedClientCert");
+        let hides_client = self.mesh.http.sanitize_x_forwarded_client_cert;
         // The certificates would exceed the 8 KiB of metadata that many gRPC servers accept.
         if !hides_client && inbound.protocol != Protocol::Grpc {
             manager["forward_client_cert_details"] = "APPEND_FORWARD".into();

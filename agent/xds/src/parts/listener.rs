@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Protocol, custom, extension, socket_address};
 use crate::config::Builder;
-use crate::fields::{Fields as _, extend};
+use crate::fields::extend;
 
 pub(crate) const CONNECTION_MANAGER: &str = "envoy.filters.network.http_connection_manager";
 
@@ -72,7 +72,7 @@ impl<'a> Builder<'a> {
             "address": socket_address(host, port),
             "traffic_direction": direction,
         });
-        if !self.proxy.field("AccessLogs").flag("DisableListenerLogs") {
+        if !self.proxy.access_logs.disable_listener_logs {
             // Connections that match a filter chain are logged by its filter.
             let unmatched = json!({"response_flag_filter": {"flags": ["NR"]}});
             let log = self.access_log("Consul Listener Log", &unmatched);
@@ -117,7 +117,7 @@ impl<'a> Builder<'a> {
             "rds": {"route_config_name": routes, "config_source": self.source()},
             "http_filters": filters,
             "upgrade_configs": [{"upgrade_type": "websocket"}],
-            "max_request_headers_kb": settings.positive("max_request_headers_kb"),
+            "max_request_headers_kb": settings.max_request_headers_kb,
             "access_log": self.access_log("Consul Listener Filter Log", &Value::Null),
             // Traces that an application has begun are continued, and none is started.
             "tracing": tracing.unwrap_or_else(|| json!({"random_sampling": {"value": 0}})),
@@ -129,22 +129,19 @@ impl<'a> Builder<'a> {
     /// The addresses that a gateway listens on, each once.
     pub(crate) fn bind_addresses(&self) -> Vec<BindAddress<'a>> {
         let (service, settings) = (self.service, self.settings());
-        let key = |name: &str| match settings.field(&format!("envoy_gateway_{name}")) {
-            Value::Null => format!("envoy_mesh_gateway_{name}"),
-            _ => format!("envoy_gateway_{name}"),
-        };
         let mut all = Vec::new();
-        if !settings.flag(&key("no_default_bind")) {
+        let no_default = settings.envoy_gateway_no_default_bind;
+        if !no_default.unwrap_or(settings.envoy_mesh_gateway_no_default_bind) {
             all.push(("default", service.address.as_str(), service.port.into()));
         }
-        if settings.flag(&key("bind_tagged_addresses")) {
+        let binds_tagged = settings.envoy_gateway_bind_tagged_addresses;
+        if binds_tagged.unwrap_or(settings.envoy_mesh_gateway_bind_tagged_addresses) {
             let tagged = service.tagged_addresses.iter();
             all.extend(tagged.map(|(name, one)| (&**name, &*one.address, one.port.into())));
         }
-        let named = settings.object(&key("bind_addresses"));
-        for name in named.as_object().into_iter().flat_map(|all| all.keys()) {
-            let one = named.object(name);
-            all.push((name, one.text("Address"), one.number("Port").unwrap_or(0)));
+        let named = settings.envoy_gateway_bind_addresses.as_ref();
+        for (name, one) in named.unwrap_or(&settings.envoy_mesh_gateway_bind_addresses) {
+            all.push((name, &one.address, one.port));
         }
         let mut unique = BTreeMap::new();
         for (name, host, port) in all {
@@ -173,19 +170,19 @@ impl<'a> Builder<'a> {
     }
 
     fn access_log(&self, name: &str, filter: &Value) -> Option<[Value; 1]> {
-        let logs = self.proxy.field("AccessLogs");
-        if !logs.flag("Enabled") {
+        let logs = &self.proxy.access_logs;
+        if !logs.enabled {
             return None;
         }
-        let format = match (logs.given("JSONFormat"), logs.given("TextFormat")) {
+        let format = match (logs.json_format.as_deref(), &logs.text_format) {
             (None, Some(text)) => {
                 let line = format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
                 json!({"text_format_source": {"inline_string": line}})
             }
             (json, _) => json!({"json_format": self.log_fields(json)}),
         };
-        let (message, path) = match logs.text("Type") {
-            "file" => ("file.v3.FileAccessLog", logs.given("Path")),
+        let (message, path) = match logs.r#type.as_str() {
+            "file" => ("file.v3.FileAccessLog", logs.path.as_ref()),
             "stderr" => ("stream.v3.StderrAccessLog", None),
             _ => ("stream.v3.StdoutAccessLog", None),
         };

@@ -8,15 +8,12 @@ use serde_json::{Map, Value, json};
 use super::route::{header_matchers, regex};
 use crate::config::Builder;
 use crate::facts::Need;
-use crate::fields::Fields as _;
-use agent_state::entries::intentions::{ANY, is_local};
+use crate::model::{Action, Extension, HttpMatch, Permission, ServiceIntentions, Source};
+use agent_state::entries::intentions::ANY;
 use agent_types::percent::{SEGMENT, encode};
 
 /// Most permissions of one source. Each allowing one repeats the denying ones before it.
 const PERMISSIONS_MAX: usize = 256;
-
-/// The extension of Consul that authorizes requests.
-const EXTERNAL_AUTHORIZATION: &str = "builtin/ext-authz";
 
 /// Who may connect to a service.
 pub(crate) struct Intentions<'a> {
@@ -33,7 +30,7 @@ enum Access<'a> {
     Allow,
     Deny,
     /// The first of these permissions that matches a request decides.
-    Requests(&'a [Value]),
+    Requests(&'a [Permission]),
 }
 
 /// What a filter can tell apart.
@@ -44,37 +41,30 @@ pub(crate) enum Layer {
     Requests,
 }
 
-/// Whether a service must not run without this one of its `EnvoyExtensions`.
-pub(crate) fn is_needed(extension: &Value) -> bool {
-    extension.flag("Required") || extension.text("Name") == EXTERNAL_AUTHORIZATION
-}
-
 impl<'a> Builder<'a> {
     /// The intentions of a service that has these `EnvoyExtensions`.
-    pub(crate) fn intentions(&self, service: &str, extensions: &[Value]) -> Intentions<'a> {
+    pub(crate) fn intentions(&self, service: &str, extensions: &[Extension]) -> Intentions<'a> {
         let mut intentions = Intentions {
             named: Vec::new(),
             others: Access::Deny,
             allows_by_default: self.agent.allows_by_default,
             trust_domain: self.trust_domain,
         };
-        let entries = self.view.entries(Need::IntentionsTo(service.to_owned()));
+        let entries = self.view.intentions(Need::IntentionsTo(service.to_owned()));
         let Some(entries) = entries.filter(|_| self.can_skip(service, extensions)) else {
             return intentions;
         };
         // The service's own entry has precedence over the one for all destinations, and a name over the wildcard.
-        let (wild, own): (Vec<_>, Vec<_>) = entries.iter().partition(|one| one.text("Name") == ANY);
+        let (wild, own): (Vec<_>, Vec<_>) = entries.iter().partition(|one| one.name == ANY);
         let mut seen = std::collections::BTreeSet::new();
         for entry in own.into_iter().chain(wild) {
-            if needs_jwt(entry) && entry.list("Sources").is_empty() {
+            if entry.jwt.is_required() && entry.sources.is_empty() {
                 self.warn_of_jwt(service);
                 return intentions;
             }
-            let sources = entry.list("Sources").iter();
-            let is_local = |one: &&Value| one.as_object().is_some_and(is_local);
             let mut wildcard = None;
-            for source in sources.filter(is_local) {
-                match (source.text("Name"), self.access(entry, source)) {
+            for source in entry.local_sources() {
+                match (source.name.as_str(), self.access(entry, source)) {
                     (ANY, access) => wildcard = Some(access),
                     (name, access) if seen.insert(name) => intentions.named.push((name, access)),
                     _ => {}
@@ -92,11 +82,10 @@ impl<'a> Builder<'a> {
     }
 
     /// Whether a service may run without its `EnvoyExtensions`, none of which is applied.
-    pub(crate) fn can_skip(&self, service: &str, extensions: &[Value]) -> bool {
+    pub(crate) fn can_skip(&self, service: &str, extensions: &[Extension]) -> bool {
         let mut can_skip = true;
         for extension in extensions {
-            let name = extension.text("Name");
-            let is_needed = is_needed(extension);
+            let (name, is_needed) = (&extension.name, extension.is_needed());
             let effect = match is_needed {
                 true => format!("all connections to {service:?} are denied"),
                 false => "it is skipped".to_owned(),
@@ -115,10 +104,9 @@ impl<'a> Builder<'a> {
             ));
     }
 
-    fn access(&self, entry: &Value, source: &'a Value) -> Access<'a> {
-        let (from, to) = (source.text("Name"), entry.text("Name"));
-        let permissions = source.list("Permissions");
-        if needs_jwt(entry) || permissions.iter().any(needs_jwt) {
+    fn access(&self, entry: &ServiceIntentions, source: &'a Source) -> Access<'a> {
+        let (from, to, permissions) = (&source.name, &entry.name, source.permissions.as_slice());
+        if entry.jwt.is_required() || permissions.iter().any(|one| one.jwt.is_required()) {
             self.warn_of_jwt(to);
         }
         if permissions.len() > PERMISSIONS_MAX {
@@ -127,9 +115,9 @@ impl<'a> Builder<'a> {
             ));
             return Access::Deny;
         }
-        match (source.text("Action"), permissions) {
-            _ if needs_jwt(entry) => Access::Deny,
-            ("allow", []) => Access::Allow,
+        match (source.action, permissions) {
+            _ if entry.jwt.is_required() => Access::Deny,
+            (Some(Action::Allow), []) => Access::Allow,
             (_, []) => Access::Deny,
             (_, permissions) => Access::Requests(permissions),
         }
@@ -197,7 +185,7 @@ impl Intentions<'_> {
     }
 
     /// Envoy's rules have no order, so each allowing permission excludes the denying ones before it.
-    fn allowed_requests(&self, permissions: &[Value]) -> Vec<Value> {
+    fn allowed_requests(&self, permissions: &[Permission]) -> Vec<Value> {
         let (mut allowed, mut denied) = (Vec::new(), Vec::new());
         let mut allow = |rule: Value, denied: &[Value]| {
             let not_denied = json!({"not_rule": {"or_rules": {"rules": denied}}});
@@ -207,8 +195,8 @@ impl Intentions<'_> {
             });
         };
         for permission in permissions {
-            let allows = permission.text("Action") == "allow" && !needs_jwt(permission);
-            let rule = request_rule(permission.field("HTTP"), allows);
+            let allows = permission.action == Action::Allow && !permission.jwt.is_required();
+            let rule = request_rule(&permission.http, allows);
             match allows {
                 true => allow(rule, &denied),
                 false => denied.push(rule),
@@ -221,19 +209,15 @@ impl Intentions<'_> {
     }
 }
 
-fn needs_jwt(fields: &Value) -> bool {
-    !fields.field("JWT").list("Providers").is_empty()
-}
-
 /// Matches the requests of the `HTTP` block of a permission.
-fn request_rule(http: &Value, allows: bool) -> Value {
-    let path = (http.given("PathExact").map(|path| json!({"exact": path})))
-        .or_else(|| Some(json!({"prefix": http.given("PathPrefix")?})))
-        .or_else(|| Some(json!({"safe_regex": regex(http.given("PathRegex")?)})));
+fn request_rule(http: &HttpMatch, allows: bool) -> Value {
+    let path = (http.path_exact.as_ref().map(|path| json!({"exact": path})))
+        .or_else(|| Some(json!({"prefix": http.path_prefix.as_ref()?})))
+        .or_else(|| Some(json!({"safe_regex": regex(http.path_regex.as_ref()?)})));
     let path = path.map(|path| json!({"url_path": {"path": path}}));
     let headers = header_matchers(http).into_iter().map(|mut header| {
         // Otherwise a request would escape "deny unless the header has this value" by not having the header.
-        if !allows && header.flag("invert_match") && header.get("string_match").is_some() {
+        if !allows && header["invert_match"] == true && header.get("string_match").is_some() {
             header["treat_missing_header_as_empty"] = true.into();
         }
         header

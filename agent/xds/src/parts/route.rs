@@ -2,14 +2,20 @@
 
 use serde_json::{Value, json};
 
-use crate::chain::Chain;
 use crate::config::Builder;
-use crate::fields::{Fields as _, extend, seconds};
+use crate::fields::{extend, seconds};
+use crate::model::{
+    Chain, HashPolicy, HeaderChanges, Headers, HttpMatch, LoadBalancer, Node, Retries, Timeouts,
+    ValueMatch,
+};
+
+/// What the weights of a splitter add up to.
+pub(crate) const SPLITS_TOTAL: u32 = 10_000;
 
 impl Builder<'_> {
     /// A route configuration with these virtual hosts.
     pub(crate) fn route_config(&self, name: &str, hosts: Vec<Value>) -> Value {
-        let validates = self.mesh.flag("ValidateClusters").then_some(true);
+        let validates = self.mesh.validate_clusters.then_some(true);
         let mut config = json!({"name": name, "validate_clusters": validates});
         config["virtual_hosts"] = hosts.into();
         config
@@ -32,120 +38,133 @@ pub(crate) fn to_cluster(cluster: &str) -> Value {
 /// The routes of a chain.
 pub(crate) fn of_chain(chain: &Chain) -> Vec<Value> {
     let start = chain.start();
-    if start.text("Type") != "router" {
+    if start.routes.is_empty() {
         return vec![json!({"match": {"prefix": "/"}, "route": action(chain, start)})];
     }
-    let route = |step: &Value| {
-        let definition = step.field("Definition");
-        let destination = definition.field("Destination");
-        let mut action = action(chain, chain.next(step));
-        extend(&mut action, timeouts_and_retries(destination));
+    let routes = start.routes.iter().map(|step| {
+        let destination = &step.definition.destination;
+        let mut action = action(chain, chain.node(&step.next_node));
+        set_timeouts(&mut action, &destination.timeouts);
+        set_retries(&mut action, &destination.retries);
         extend(
             &mut action,
-            json!({"prefix_rewrite": destination.given("PrefixRewrite")}),
+            json!({"prefix_rewrite": destination.prefix_rewrite}),
         );
-        let matcher = matcher(definition.field("Match").field("HTTP"));
-        let mut route = json!({"match": matcher, "route": action});
-        change_headers(&mut route, destination);
+        let mut route = json!({"match": matcher(&step.definition.r#match.http), "route": action});
+        change_headers(&mut route, &destination.headers);
         route
-    };
-    start.list("Routes").iter().map(route).collect()
+    });
+    routes.collect()
 }
 
 /// The action of a route that leads to a splitter or resolver node.
-pub(crate) fn action(chain: &Chain, node: &Value) -> Value {
-    let splits = node.list("Splits");
-    let weighted = splits.iter().map(|split| {
-        // Weights are percentages with two decimals.
-        let weight = split.field("Weight").as_f64().unwrap_or_default();
-        let name = chain.cluster_of(chain.next(split));
-        let mut cluster = json!({"name": name, "weight": (weight * 100.0).round() as u32});
-        change_headers(&mut cluster, split.field("Definition"));
-        cluster
-    });
-    let mut action = match splits {
-        [] => json!({"cluster": chain.cluster_of(node)}),
-        _ => json!({"weighted_clusters": {"clusters": weighted.collect::<Vec<_>>()}}),
+fn action(chain: &Chain, node: &Node) -> Value {
+    let mut action = match node.splits.is_empty() {
+        true => json!({"cluster": chain.cluster_of(node)}),
+        false => json!({"weighted_clusters": {"clusters": weighted_clusters(chain, node)}}),
     };
-    // A route has one timeout for all its clusters.
-    let resolvers = splits.iter().map(|split| chain.next(split)).chain([node]);
-    let timeout = resolvers.filter_map(|one| one.field("Resolver").duration("RequestTimeout"));
-    let hash_policy = hash_policies(node.field("LoadBalancer"));
-    let more = json!({"timeout": timeout.max().map(seconds), "hash_policy": hash_policy});
-    extend(&mut action, more);
+    set_resolver_options(&mut action, chain, node);
     action
 }
 
-/// The fields of a route's action for `RequestTimeout`, `IdleTimeout`, `NumRetries` and `RetryOn...`.
-pub(crate) fn timeouts_and_retries(settings: &Value) -> Value {
-    let (mut on, codes) = (
-        settings.texts("RetryOn"),
-        settings.list("RetryOnStatusCodes"),
+/// The clusters of a splitter or resolver node, whose weights add up to [`SPLITS_TOTAL`].
+pub(crate) fn weighted_clusters(chain: &Chain, node: &Node) -> Vec<Value> {
+    if node.splits.is_empty() {
+        return vec![json!({"name": chain.cluster_of(node), "weight": SPLITS_TOTAL})];
+    }
+    let weighted = node.splits.iter().map(|split| {
+        let name = chain.cluster_of(chain.node(&split.next_node));
+        let mut cluster = json!({"name": name, "weight": (split.weight * 100.0).round() as u32});
+        change_headers(&mut cluster, &split.definition);
+        cluster
+    });
+    weighted.collect()
+}
+
+/// Gives an action the timeout and the hash policy of the resolvers that a node leads to.
+pub(crate) fn set_resolver_options(action: &mut Value, chain: &Chain, node: &Node) {
+    // A route has one timeout for all its clusters.
+    let splits = node.splits.iter().map(|split| chain.node(&split.next_node));
+    let timeout = splits.chain([node]).map(|one| one.resolver.request_timeout);
+    let timeout = timeout.max().flatten().map(seconds);
+    let hash_policy = hash_policies(&node.load_balancer);
+    extend(
+        action,
+        json!({"timeout": timeout, "hash_policy": hash_policy}),
     );
+}
+
+pub(crate) fn set_timeouts(action: &mut Value, timeouts: &Timeouts) {
+    let fields = json!({
+        "timeout": timeouts.request_timeout.map(seconds),
+        "idle_timeout": timeouts.idle_timeout.map(seconds),
+    });
+    extend(action, fields);
+}
+
+pub(crate) fn set_retries(action: &mut Value, retries: &Retries) {
+    let mut on: Vec<&str> = retries.retry_on.iter().map(String::as_str).collect();
+    let (count, codes) = (retries.num_retries, &retries.retry_on_status_codes);
     for (is_set, condition) in [
-        (settings.flag("RetryOnConnectFailure"), "connect-failure"),
+        (retries.retry_on_connect_failure, "connect-failure"),
         (!codes.is_empty(), "retriable-status-codes"),
     ] {
         if is_set && !on.contains(&condition) {
             on.push(condition);
         }
     }
-    let retries = settings.positive("NumRetries");
-    let policy = (retries.is_some() || !on.is_empty()).then(
-        || json!({"retry_on": on.join(","), "num_retries": retries, "retriable_status_codes": codes}),
-    );
-    json!({
-        "timeout": settings.duration("RequestTimeout").map(seconds),
-        "idle_timeout": settings.duration("IdleTimeout").map(seconds),
-        "retry_policy": policy,
-    })
+    if count.is_some() || !on.is_empty() {
+        action["retry_policy"] = json!({"retry_on": on.join(","), "num_retries": count, "retriable_status_codes": codes});
+    }
 }
 
 /// What a load balancer hashes; `None` if it does not.
-pub(crate) fn hash_policies(balancer: &Value) -> Option<Vec<Value>> {
-    let policy = |policy: &Value| {
-        let (name, cookie) = (policy.text("FieldValue"), policy.field("CookieConfig"));
-        let ttl = match cookie.flag("Session") {
+pub(crate) fn hash_policies(balancer: &LoadBalancer) -> Option<Vec<Value>> {
+    let policy = |policy: &HashPolicy| {
+        let (name, cookie) = (&policy.field_value, &policy.cookie_config);
+        let ttl = match cookie.session {
             true => Some("0s".to_owned()),
-            false => cookie.duration("TTL").map(seconds),
+            false => cookie.ttl.map(seconds),
         };
-        let mut hash = match policy.text("Field") {
+        let mut hash = match policy.field.as_str() {
             "header" => json!({"header": {"header_name": name}}),
-            "cookie" => json!({"cookie": {"name": name, "ttl": ttl, "path": cookie.text("Path")}}),
+            "cookie" => json!({"cookie": {"name": name, "ttl": ttl, "path": cookie.path}}),
             "query_parameter" => json!({"query_parameter": {"name": name}}),
-            _ => json!({"connection_properties": {"source_ip": policy.flag("SourceIP")}}),
+            _ => json!({"connection_properties": {"source_ip": policy.source_ip}}),
         };
-        hash["terminal"] = policy.flag("Terminal").into();
+        hash["terminal"] = policy.terminal.into();
         hash
     };
-    let is_hashed = matches!(balancer.text("Policy"), "ring_hash" | "maglev");
-    is_hashed.then(|| balancer.list("HashPolicies").iter().map(policy).collect())
+    let policies = balancer.hash_policies.iter();
+    balancer
+        .is_hashing()
+        .then(|| policies.map(policy).collect())
 }
 
 /// Applies `RequestHeaders` and `ResponseHeaders` to a virtual host, route or weighted cluster.
-pub(crate) fn change_headers(target: &mut Value, settings: &Value) {
-    add_header_changes(target, "request", settings.field("RequestHeaders"));
-    add_header_changes(target, "response", settings.field("ResponseHeaders"));
+pub(crate) fn change_headers(target: &mut Value, headers: &Headers) {
+    add_header_changes(target, "request", &headers.request_headers);
+    add_header_changes(target, "response", &headers.response_headers);
 }
 
 /// Adds `Add`, `Set` and `Remove` to the changes of the `request` or `response`.
-pub(crate) fn add_header_changes(target: &mut Value, of: &str, changes: &Value) {
+pub(crate) fn add_header_changes(target: &mut Value, of: &str, changes: &HeaderChanges) {
     let mut append = |field: String, item: Value| match &mut target[field] {
         Value::Array(items) => items.push(item),
         none => *none = json!([item]),
     };
     let actions = [
-        ("Add", "APPEND_IF_EXISTS_OR_ADD"),
-        ("Set", "OVERWRITE_IF_EXISTS_OR_ADD"),
+        (&changes.add, "APPEND_IF_EXISTS_OR_ADD"),
+        (&changes.set, "OVERWRITE_IF_EXISTS_OR_ADD"),
     ];
-    for (name, action) in actions {
-        for (key, value) in changes.pairs(name) {
+    for (headers, action) in actions {
+        for (key, value) in headers {
             let header = json!({"header": {"key": key, "value": value}, "append_action": action});
             append(format!("{of}_headers_to_add"), header);
         }
     }
-    for key in changes.list("Remove") {
-        append(format!("{of}_headers_to_remove"), key.clone());
+    for key in &changes.remove {
+        append(format!("{of}_headers_to_remove"), json!(key));
     }
 }
 
@@ -154,47 +173,51 @@ pub(crate) fn regex(pattern: &str) -> Value {
 }
 
 /// Matchers for `Header` and `Methods` of a route or a permission.
-pub(crate) fn header_matchers(http: &Value) -> Vec<Value> {
-    let headers = http.list("Header").iter().map(|header| {
+pub(crate) fn header_matchers(http: &HttpMatch) -> Vec<Value> {
+    let headers = http.header.iter().map(|header| {
         let mut matcher = value_matcher(header);
-        matcher["invert_match"] = header.flag("Invert").into();
+        matcher["invert_match"] = header.invert.into();
         matcher
     });
-    let methods = http.texts("Methods").into_iter().map(regex_lite::escape);
+    let methods = http.methods.iter().map(|one| regex_lite::escape(one));
     let methods = methods.collect::<Vec<_>>().join("|");
     let methods = (!methods.is_empty())
         .then(|| json!({"name": ":method", "string_match": {"safe_regex": regex(&methods)}}));
     headers.chain(methods).collect()
 }
 
-/// Matches a header or a query parameter by its value, or else by its presence.
-fn value_matcher(settings: &Value) -> Value {
-    let ignore_case = settings.flag("IgnoreCase");
-    let literal = ["exact", "prefix", "suffix", "contains"]
-        .into_iter()
-        .find_map(|how| Some(json!({how: settings.given(how)?, "ignore_case": ignore_case})));
-    let pattern = settings.given("Regex").map(|pattern| match ignore_case {
+fn value_matcher(value: &ValueMatch) -> Value {
+    let literals = [
+        ("exact", &value.exact),
+        ("prefix", &value.prefix),
+        ("suffix", &value.suffix),
+        ("contains", &value.contains),
+    ];
+    let literal = literals.into_iter().find_map(|(how, text)| {
+        Some(json!({how: text.as_ref()?, "ignore_case": value.ignore_case}))
+    });
+    let pattern = value.regex.as_ref().map(|pattern| match value.ignore_case {
         true => json!({"safe_regex": regex(&format!("(?i){pattern}"))}),
         false => json!({"safe_regex": regex(pattern)}),
     });
     match literal.or(pattern) {
-        Some(value) => json!({"name": settings.text("Name"), "string_match": value}),
-        None => json!({"name": settings.text("Name"), "present_match": true}),
+        Some(matcher) => json!({"name": value.name, "string_match": matcher}),
+        None => json!({"name": value.name, "present_match": true}),
     }
 }
 
 /// Matches the requests of the `HTTP` block of a route.
-pub(crate) fn matcher(http: &Value) -> Value {
-    let ignores_case = http.flag("CaseInsensitive");
-    let mut matcher = match (http.given("PathExact"), http.given("PathRegex")) {
+pub(crate) fn matcher(http: &HttpMatch) -> Value {
+    let ignores_case = http.case_insensitive;
+    let mut matcher = match (&http.path_exact, &http.path_regex) {
         (Some(path), _) => json!({"path": path}),
         (_, Some(pattern)) if ignores_case => {
             json!({"safe_regex": regex(&format!("(?i){pattern}"))})
         }
         (_, Some(pattern)) => json!({"safe_regex": regex(pattern)}),
-        _ => json!({"prefix": http.given("PathPrefix").unwrap_or("/")}),
+        _ => json!({"prefix": http.path_prefix.as_deref().unwrap_or("/")}),
     };
-    let parameters = http.list("QueryParam").iter().map(value_matcher);
+    let parameters = http.query_param.iter().map(value_matcher);
     let more = json!({
         "case_sensitive": ignores_case.then_some(false),
         "headers": header_matchers(http),

@@ -9,7 +9,8 @@ use super::{Protocol, extension};
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::facts::{Fact, Need};
-use crate::fields::{Fields as _, extend};
+use crate::fields::extend;
+use crate::model::{Sds, Tls};
 use agent_types::spiffe;
 
 /// The secret with the proxy's own certificate. It has one name in all proxies, so that their clusters are equal.
@@ -57,7 +58,7 @@ impl Builder<'_> {
     }
 
     /// Warns of TLS settings that are not valid.
-    pub(crate) fn check_tls(&self, settings: &Value) {
+    pub(crate) fn check_tls(&self, settings: &Tls) {
         if valid_parameters(settings).is_none() {
             self.view.warn(INVALID);
         }
@@ -77,7 +78,7 @@ impl Builder<'_> {
 
     /// The transport socket of a listener that accepts members of the mesh only.
     pub(crate) fn incoming_tls(&self, certificate: &str, protocol: Protocol) -> Value {
-        let settings = self.mesh.field("TLS").field("Incoming");
+        let settings = &self.mesh.tls.incoming;
         let mut common = common_context(settings, &[secret(certificate)], protocol);
         common["validation_context_sds_secret_config"] = secret(ROOTS);
         downstream(json!({"common_tls_context": common, "require_client_certificate": true}))
@@ -85,7 +86,7 @@ impl Builder<'_> {
 
     /// The transport socket of a cluster whose endpoints must have the identity of this service.
     pub(crate) fn outgoing_tls(&self, sni: &str, service: &str, datacenter: &str) -> Value {
-        let settings = self.mesh.field("TLS").field("Outgoing");
+        let settings = &self.mesh.tls.outgoing;
         let mut common = common_context(settings, &[secret(OWN_CERTIFICATE)], Protocol::Tcp);
         let id = spiffe::of_service(self.trust_domain, datacenter, service);
         common["combined_validation_context"] = json!({
@@ -105,19 +106,19 @@ pub(crate) fn secret(name: &str) -> Value {
 }
 
 /// Refers to a secret of another SDS server, by an `SDS` block of a gateway; `None` if the block names none.
-pub(crate) fn external_secret(sds: &Value, default_cluster: &str) -> Option<Value> {
-    let cluster = sds.given("ClusterName").unwrap_or(default_cluster);
+pub(crate) fn external_secret(sds: &Sds, defaults: &Sds) -> Option<Value> {
+    let cluster = sds.cluster_name.as_ref().or(defaults.cluster_name.as_ref());
     let server = json!({
         "api_type": "GRPC",
         "transport_api_version": "V3",
         "grpc_services": [{"envoy_grpc": {"cluster_name": cluster}, "timeout": "5s"}],
     });
     let source = json!({"api_config_source": server, "resource_api_version": "V3"});
-    Some(json!({"name": sds.given("CertResource")?, "sds_config": source}))
+    Some(json!({"name": sds.cert_resource.as_ref()?, "sds_config": source}))
 }
 
 /// The transport socket of a gateway's listener for clients outside the mesh.
-pub(crate) fn public_tls(settings: &Value, secrets: &[Value], protocol: Protocol) -> Value {
+pub(crate) fn public_tls(settings: &Tls, secrets: &[Value], protocol: Protocol) -> Value {
     downstream(json!({"common_tls_context": common_context(settings, secrets, protocol)}))
 }
 
@@ -138,7 +139,7 @@ fn downstream(context: Value) -> Value {
     )
 }
 
-fn common_context(settings: &Value, secrets: &[Value], protocol: Protocol) -> Value {
+fn common_context(settings: &Tls, secrets: &[Value], protocol: Protocol) -> Value {
     let alpn = match protocol {
         Protocol::Tcp => Value::Null,
         Protocol::Http => json!(["http/1.1"]),
@@ -151,44 +152,37 @@ fn common_context(settings: &Value, secrets: &[Value], protocol: Protocol) -> Va
 }
 
 /// Envoy's TLS parameters for `TLSMinVersion`, `TLSMaxVersion` and `CipherSuites`; the strictest if they are not valid.
-fn parameters(settings: &Value) -> Value {
+fn parameters(settings: &Tls) -> Value {
     let strictest =
         || json!({"tls_minimum_protocol_version": NEWEST, "tls_maximum_protocol_version": NEWEST});
     valid_parameters(settings).unwrap_or_else(strictest)
 }
 
 /// Why the versions or cipher suites of these settings do not have their effect, if so.
-pub(crate) fn problem(settings: &Value) -> Option<&'static str> {
+pub(crate) fn problem(settings: &Tls) -> Option<&'static str> {
     if valid_parameters(settings).is_none() {
         return Some(INVALID);
     }
-    let allows_newest = ["", "TLS_AUTO", NEWEST].contains(&settings.text("TLSMaxVersion"));
-    (allows_newest && !settings.list("CipherSuites").is_empty()).then_some(
+    let allows_newest = matches!(
+        settings.tls_max_version.as_deref(),
+        None | Some("TLS_AUTO" | NEWEST)
+    );
+    (allows_newest && !settings.cipher_suites.is_empty()).then_some(
         "CipherSuites does not apply to TLS 1.3, which is preferred: to enforce it, set the maximum version to TLSv1_2",
     )
 }
 
-/// Whether these settings have a version or a cipher suite.
-pub(crate) fn has_parameters(settings: &Value) -> bool {
-    let version = settings
-        .given("TLSMinVersion")
-        .or(settings.given("TLSMaxVersion"));
-    version.is_some() || !settings.list("CipherSuites").is_empty()
-}
-
-fn valid_parameters(settings: &Value) -> Option<Value> {
-    let version = |name: &str| settings.given(name).filter(|one| *one != "TLS_AUTO");
+fn valid_parameters(settings: &Tls) -> Option<Value> {
+    let [min, max] = [&settings.tls_min_version, &settings.tls_max_version]
+        .map(|one| one.as_deref().filter(|one| *one != "TLS_AUTO"));
     // As a client, Envoy offers TLS 1.3 only if it is told to.
-    let (min, max) = (
-        version("TLSMinVersion"),
-        version("TLSMaxVersion").unwrap_or(NEWEST),
-    );
+    let max = max.unwrap_or(NEWEST);
     let is_ordered =
         VERSIONS.contains(&max) && min.is_none_or(|min| VERSIONS.contains(&min) && min <= max);
     let suites: Vec<String> = settings
-        .texts("CipherSuites")
-        .into_iter()
-        .map(suite_name)
+        .cipher_suites
+        .iter()
+        .map(|one| suite_name(one))
         .collect();
     (is_ordered && suites.iter().all(|suite| is_known_suite(suite))).then(|| {
         json!({"tls_minimum_protocol_version": min, "tls_maximum_protocol_version": max, "cipher_suites": suites})

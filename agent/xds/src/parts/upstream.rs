@@ -4,56 +4,52 @@ use serde_json::{Value, json};
 
 use super::{Protocol, cluster, custom, extension, route};
 use crate::assignment::Assignment;
-use crate::chain::Chain;
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::fields::Fields as _;
 use crate::instances::{Selection, Source};
+use crate::model::{Chain, ProxyDefaults, ServiceDefaults, Target, Upstream, UpstreamSettings};
 use agent_state::entries::chain::ChainRequest;
 
 impl<'a> Builder<'a> {
-    /// The discovery chain of an upstream, which has the form of those in a registration.
-    pub(crate) fn chain_of(&self, upstream: &Value) -> Option<&'a Chain> {
-        let (service, settings) = (upstream.text("DestinationName"), upstream.object("Config"));
-        let mut protocol = settings.text("protocol").to_lowercase();
+    /// The discovery chain of an upstream.
+    pub(crate) fn chain_of(&self, upstream: &Upstream) -> Option<&'a Chain> {
+        let (service, settings) = (&upstream.destination_name, &upstream.config);
+        let mut protocol = settings.protocol.to_lowercase();
         // An override that only repeats the entries would rename the clusters for a moment when the entries change.
         if !protocol.is_empty() && protocol == self.protocol_in_chains(service) {
             protocol.clear();
         }
         // For gateways, as in Consul, each target's own mode applies.
-        let own = if self.service.kind == "connect-proxy" {
-            self.proxy
-        } else {
-            &Value::Null
-        };
-        let gateway = [upstream, own].map(|of| of.field("MeshGateway").given("Mode"));
+        let own = self.proxy.mesh_gateway.mode.as_ref();
+        let own = own.filter(|_| self.service.kind == "connect-proxy");
+        let mode = upstream.mesh_gateway.mode.as_ref().or(own);
+        let datacenter = upstream.datacenter.as_deref().unwrap_or(self.datacenter());
+        let timeout = settings.connect_timeout_ms.map(Into::into);
         self.view.chain(ChainRequest {
-            service: service.to_owned(),
-            datacenter: upstream
-                .given("Datacenter")
-                .unwrap_or(self.datacenter())
-                .to_owned(),
+            service: service.clone(),
+            datacenter: datacenter.to_owned(),
             protocol,
-            mesh_gateway: gateway[0].or(gateway[1]).unwrap_or_default().to_owned(),
-            connect_timeout: settings.millis("connect_timeout_ms").unwrap_or_default(),
+            mesh_gateway: mode.cloned().unwrap_or_default(),
+            connect_timeout: timeout.unwrap_or_default(),
         })
     }
 
-    fn protocol_in_chains(&self, service: &str) -> &'a str {
-        match self.view.entry("service-defaults", service) {
-            Value::Null => {
-                let global = self.view.entry("proxy-defaults", "global");
-                global.object("Config").text("protocol")
+    fn protocol_in_chains(&self, service: &str) -> String {
+        match self.view.entry::<ServiceDefaults>(service) {
+            Some(defaults) => defaults.protocol,
+            None => {
+                let global = self.view.entry::<ProxyDefaults>("global");
+                global.unwrap_or_default().config.protocol
             }
-            defaults => defaults.text("Protocol"),
         }
     }
 
-    /// Adds a cluster for each resolver of a chain. `settings` is the `Config` of the upstream.
-    pub(crate) fn add_clusters(&mut self, chain: &Chain, settings: &Value) {
+    /// Adds a cluster for each resolver of a chain.
+    pub(crate) fn add_clusters(&mut self, chain: &Chain, settings: &UpstreamSettings) {
         for resolver in chain.resolvers() {
             let name = chain.cluster_of(resolver);
-            let timeout = resolver.field("Resolver").duration("ConnectTimeout");
+            let timeout = resolver.resolver.connect_timeout;
             let targets = chain.targets_of(resolver);
             let names: Vec<String> = match targets.len() {
                 1 => vec![name.clone()],
@@ -63,9 +59,13 @@ impl<'a> Builder<'a> {
             };
             for (target, name) in targets.into_iter().zip(&names) {
                 let mut cluster = cluster::new(name, timeout, Protocol::parse(&chain.protocol));
-                cluster::set_balancer(&mut cluster, resolver.field("LoadBalancer"));
-                cluster::set_limits(&mut cluster, settings);
-                if let Some(peer) = target.given("Peer") {
+                cluster::set_balancer(&mut cluster, &resolver.load_balancer);
+                cluster::set_limits(
+                    &mut cluster,
+                    &settings.limits,
+                    settings.passive_health_check.as_ref(),
+                );
+                if let Some(peer) = &target.peer {
                     self.view.warn(format!(
                         "cluster peering is not supported, so the target in the peer {peer:?} has no endpoints"
                     ));
@@ -100,16 +100,15 @@ impl<'a> Builder<'a> {
             self.add(Kind::Route, self.route_config(name, vec![host]));
             return self.http_proxy(&chain.stat_prefix(), name, protocol);
         }
-        let policies = chain.start().field("LoadBalancer").list("HashPolicies");
-        let by_source = policies.iter().any(|policy| policy.flag("SourceIP"));
+        let policies = &chain.start().load_balancer.hash_policies;
+        let by_source = policies.iter().any(|policy| policy.source_ip);
         let hash = json!({"hash_policy": by_source.then(|| json!([{"source_ip": {}}]))});
         self.tcp_proxy(&chain.stat_prefix(), &chain.cluster_of(chain.start()), hash)
     }
 
     /// The transport socket for a target of a chain.
-    pub(crate) fn target_tls(&self, target: &Value) -> Value {
-        let (service, datacenter) = (target.text("Service"), target.text("Datacenter"));
-        self.outgoing_tls(target.text("SNI"), service, datacenter)
+    pub(crate) fn target_tls(&self, target: &Target) -> Value {
+        self.outgoing_tls(&target.sni, &target.service, &target.datacenter)
     }
 
     /// Adds the cluster of `envoy_cluster_json`. It gets the name and the mutual TLS of the one that it replaces.
@@ -117,11 +116,11 @@ impl<'a> Builder<'a> {
         &mut self,
         mut custom: Value,
         own: &Value,
-        settings: &Value,
+        settings: &UpstreamSettings,
         endpoints: Assignment,
     ) {
         // A custom listener refers to it by the name that the user has given it.
-        if settings.given("envoy_listener_json").is_none() {
+        if settings.envoy_listener_json.is_none() {
             custom["name"] = own["name"].clone();
         }
         custom["transport_socket"] = own["transport_socket"].clone();
@@ -135,34 +134,34 @@ impl<'a> Builder<'a> {
     pub(crate) fn escape_hatch(
         &self,
         chain: &Chain,
-        settings: &Value,
         key: &str,
+        text: &str,
         kind: Kind,
     ) -> Option<Value> {
-        settings.given(key)?;
-        if !chain.is_default {
+        if !chain.default {
             let service = &chain.service_name;
             self.view.warn(format!(
                 "{key} of the upstream {service:?} is ignored, because that service has a router, splitter or resolver"
             ));
             return None;
         }
-        custom::resource(self.view, settings, key, kind)
+        custom::resource(self.view, key, text, kind)
     }
 
-    fn custom_cluster(&self, chain: &Chain, settings: &Value) -> Option<Value> {
-        self.escape_hatch(chain, settings, "envoy_cluster_json", Kind::Cluster)
+    fn custom_cluster(&self, chain: &Chain, settings: &UpstreamSettings) -> Option<Value> {
+        let text = settings.envoy_cluster_json.as_ref()?;
+        self.escape_hatch(chain, "envoy_cluster_json", text, Kind::Cluster)
     }
 
     /// The instances of a target, or the mesh gateways that lead to them.
-    fn endpoints_of(&self, target: &Value) -> Assignment {
-        let datacenter = target.text("Datacenter");
-        let all = Selection::new(Source::Mesh, target.text("Service"), datacenter);
-        let direct = cluster::of_subset(all, target.field("Subset"), self.network(datacenter));
-        let gateways = match target.field("MeshGateway").text("Mode") {
+    fn endpoints_of(&self, target: &Target) -> Assignment {
+        let datacenter = target.datacenter.as_str();
+        let all = Selection::new(Source::Mesh, &target.service, datacenter);
+        let direct = cluster::of_subset(all, &target.subset, self.network(datacenter));
+        let gateways = match target.mesh_gateway.mode.as_deref() {
             _ if datacenter == self.datacenter() => return direct,
-            "local" => self.mesh_gateways(self.datacenter()),
-            "remote" => self.mesh_gateways(datacenter),
+            Some("local") => self.mesh_gateways(self.datacenter()),
+            Some("remote") => self.mesh_gateways(datacenter),
             _ => return direct,
         };
         Assignment {

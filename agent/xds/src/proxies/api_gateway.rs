@@ -10,108 +10,126 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::chain::Chain;
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::facts::Need;
-use crate::fields::{Fields as _, extend};
+use crate::fields::extend;
+use crate::model::{
+    ApiGateway, ApiListener, Chain, GatewayRoute, Limits, Read as _, Upstream, UpstreamSettings,
+};
 use crate::parts::listener::{self, Direction};
 use crate::parts::tls::OWN_CERTIFICATE;
 use crate::parts::{Protocol, route};
-use agent_state::entries::binding::{self, Binding, HTTP_ROUTE, Listener, References, TCP_ROUTE};
+use agent_state::entries::binding::{self, HTTP_ROUTE, References, TCP_ROUTE};
 use agent_state::entries::gateways::API;
-use certificates::Tls;
-pub(crate) use certificates::settings as tls_settings;
+use certificates::ListenerTls;
 
 /// The discovery chains of the services behind a gateway, by name.
 type Chains<'a> = BTreeMap<&'a str, &'a Chain>;
 
+/// A listener, and what is bound to it.
+struct Listener<'a> {
+    settings: &'a ApiListener,
+    /// Kind and name of its certificates; `None` if one does not exist.
+    certificates: Option<Vec<(&'static str, &'a str)>>,
+    /// Its routes with their host names, oldest first.
+    routes: Vec<(GatewayRoute, Vec<String>)>,
+}
+
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     let (view, name) = (builder.view, builder.identity());
-    let gateway = view.entry(API, name);
-    let routes = [HTTP_ROUTE, TCP_ROUTE].map(|kind| view.entries(Need::Entries(kind)));
-    let binding = binding::bind(gateway, routes.into_iter().flatten().flatten(), builder);
+    let stored = view.stored(API, name);
+    let gateway = &ApiGateway::from_json(stored);
+    let listeners = bind(builder, stored, gateway);
     // The names in the certificate depend on the binding.
     let leaf = view.is_complete().then(|| {
-        let hosts = certificates::certified_hosts(builder, gateway, &binding);
+        let hosts = certificates::certified_hosts(builder, gateway, &listeners);
         builder.add_leaf(OWN_CERTIFICATE, name, hosts)
     });
-    for attachment in &binding.attachments {
-        if let Err(why) = &attachment.result {
-            let (kind, name) = (attachment.route.text("Kind"), attachment.route.text("Name"));
-            view.warn(format!("the {kind} {name:?} is not bound: {why}"));
-        }
-    }
-    let chains = add_clusters(builder, gateway, &binding);
-    let lacks_extension = !builder.can_skip(name, builder.proxy.list("EnvoyExtensions"));
-    for listener in binding
-        .listeners
-        .iter()
-        .filter(|one| !one.routes.is_empty())
-    {
+    let chains = add_clusters(builder, gateway, &listeners);
+    let lacks_extension = !builder.can_skip(name, &builder.proxy.envoy_extensions);
+    for listener in listeners.iter().filter(|one| !one.routes.is_empty()) {
         let settings = listener.settings;
-        let needs_jwt = ["Default", "Override"].map(|policy| needs_jwt(settings.field(policy)));
-        if needs_jwt.contains(&true) {
+        let needs_jwt = settings.default.jwt.is_required() || settings.r#override.jwt.is_required();
+        if needs_jwt {
             view.warn(format!(
                 "JWT providers are not supported, so the listener {:?} denies everything: remove JWT from it",
-                settings.text("Name")
+                settings.name
             ));
         }
         let served = Served {
             listener,
-            port: settings.number("Port").unwrap_or(0),
-            tls: Tls::of(builder, gateway, listener),
+            port: settings.port,
+            tls: ListenerTls::of(builder, gateway, listener),
             chains: &chains,
-            denies: lacks_extension || needs_jwt.contains(&true),
+            denies: lacks_extension || needs_jwt,
         };
         served.add(builder);
     }
     leaf.flatten()
 }
 
+/// Binds the routes as the servers do for their status, and warns of those that are not bound.
+fn bind<'a>(
+    builder: &Builder<'a>,
+    stored: &'a Value,
+    gateway: &'a ApiGateway,
+) -> Vec<Listener<'a>> {
+    let view = builder.view;
+    let routes = [HTTP_ROUTE, TCP_ROUTE].map(|kind| view.entries(Need::Entries(kind)));
+    let binding = binding::bind(stored, routes.into_iter().flatten().flatten(), builder);
+    for attachment in &binding.attachments {
+        if let Err(why) = &attachment.result {
+            let GatewayRoute { kind, name, .. } = GatewayRoute::from_json(attachment.route);
+            view.warn(format!("the {kind} {name:?} is not bound: {why}"));
+        }
+    }
+    let listeners = binding.listeners.into_iter().zip(&gateway.listeners);
+    let listeners = listeners.map(|(bound, settings)| Listener {
+        settings,
+        certificates: bound.certificates.ok(),
+        routes: (bound.routes.into_iter())
+            .map(|route| (GatewayRoute::from_json(route.entry), route.hostnames))
+            .collect(),
+    });
+    listeners.collect()
+}
+
 impl References for Builder<'_> {
     fn has_certificate(&self, kind: &'static str, name: &str) -> bool {
-        self.view.entry(kind, name).is_object()
+        self.view.stored(kind, name).is_object()
     }
 
     fn protocol(&self, service: &str) -> Result<Option<String>, String> {
-        let chain = self.chain_of(&json!({"DestinationName": service}));
+        let chain = self.chain_of(&Upstream::to(service));
         Ok(chain.map(|chain| chain.protocol.clone()))
     }
-}
-
-/// Whether a policy or a `Filters` block asks for a JWT.
-fn needs_jwt(fields: &Value) -> bool {
-    !fields.field("JWT").list("Providers").is_empty()
 }
 
 /// Adds the clusters of all bound routes. A service has one set of clusters, so the lowest limit of its routes applies.
 fn add_clusters<'a: 'b, 'b>(
     builder: &mut Builder<'a>,
-    gateway: &Value,
-    binding: &Binding<'b>,
+    gateway: &ApiGateway,
+    listeners: &'b [Listener<'_>],
 ) -> Chains<'b> {
-    let mut limits: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
-    let routes = binding.listeners.iter().flat_map(|one| &one.routes);
-    for service in routes.flat_map(|route| binding::services(route.entry)) {
-        let all = limits.entry(service.text("Name")).or_default();
-        all.push(service.field("Limits"));
+    let mut limits: BTreeMap<&str, Vec<&Limits>> = BTreeMap::new();
+    let routes = listeners.iter().flat_map(|one| &one.routes);
+    for service in routes.flat_map(|(route, _)| route.all_services()) {
+        limits
+            .entry(&service.name)
+            .or_default()
+            .push(&service.limits);
     }
     let mut chains = Chains::new();
     for (service, limits) in limits {
-        let Some(chain) = builder.chain_of(&json!({"DestinationName": service})) else {
+        let Some(chain) = builder.chain_of(&Upstream::to(service)) else {
             continue;
         };
-        let lowest = [
-            "MaxConnections",
-            "MaxPendingRequests",
-            "MaxConcurrentRequests",
-        ]
-        .map(|name| {
-            let own = limits.iter().filter_map(|one| one.positive(name)).min();
-            (name, own.or(gateway.field("Defaults").positive(name)))
-        });
-        builder.add_clusters(chain, &json!({"Limits": Value::from_iter(lowest)}));
+        let settings = UpstreamSettings {
+            limits: Limits::lowest(&limits, &gateway.defaults),
+            ..UpstreamSettings::default()
+        };
+        builder.add_clusters(chain, &settings);
         chains.insert(service, chain);
     }
     chains
@@ -121,7 +139,7 @@ fn add_clusters<'a: 'b, 'b>(
 struct Served<'a> {
     listener: &'a Listener<'a>,
     port: u32,
-    tls: Tls,
+    tls: ListenerTls,
     chains: &'a Chains<'a>,
     /// Whether it has a policy that cannot be enforced.
     denies: bool,
@@ -129,8 +147,7 @@ struct Served<'a> {
 
 impl Served<'_> {
     fn add(&self, builder: &mut Builder<'_>) {
-        let protocol = self.listener.settings.text("Protocol");
-        let chains = match Protocol::parse(protocol) {
+        let chains = match Protocol::parse(&self.listener.settings.protocol) {
             Protocol::Tcp => self.tcp_chain(builder).into_iter().collect(),
             _ => self.http_chains(builder),
         };
@@ -153,11 +170,9 @@ impl Served<'_> {
     }
 
     fn tcp_chain(&self, builder: &mut Builder<'_>) -> Option<Value> {
-        let route = self.listener.routes.first().filter(|_| !self.denies)?.entry;
-        let chain = self
-            .chains
-            .get(binding::services(route).next()?.text("Name"))?;
-        let tls = match certificates::of_route(route) {
+        let (route, _) = self.listener.routes.first().filter(|_| !self.denies)?;
+        let chain = self.chains.get(&*route.services.first()?.name)?;
+        let tls = match route.certificate() {
             Some(sds) => Some(self.tls.socket_with(builder, sds, Protocol::Tcp)?),
             None => self.tls.socket(Protocol::Tcp),
         };
@@ -167,10 +182,10 @@ impl Served<'_> {
 
     /// A filter chain for each host name with a certificate of its own, and one for all others.
     fn http_chains(&self, builder: &mut Builder<'_>) -> Vec<Value> {
-        let mut by_host: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
-        for route in &self.listener.routes {
-            for name in &route.hostnames {
-                by_host.entry(name).or_default().push(route.entry);
+        let mut by_host: BTreeMap<&str, Vec<&GatewayRoute>> = BTreeMap::new();
+        for (route, hostnames) in &self.listener.routes {
+            for name in hostnames {
+                by_host.entry(name).or_default().push(route);
             }
         }
         let (mut chains, mut others) = (Vec::new(), Vec::new());
@@ -181,9 +196,7 @@ impl Served<'_> {
                 false => rules::routes(builder.view, &entries, self.chains),
             };
             let host = route::virtual_host(name, &[name], routes);
-            let sds = entries
-                .iter()
-                .find_map(|entry| certificates::of_route(entry));
+            let sds = entries.iter().find_map(|entry| entry.certificate());
             match sds.map(|sds| self.tls.socket_with(builder, sds, Protocol::Http2)) {
                 None => others.push(host),
                 Some(None) => {}
@@ -214,7 +227,7 @@ impl Served<'_> {
         let mut filter = builder.http_proxy(&stat_prefix, name, Protocol::Http);
         let manager = &mut filter["typed_config"];
         builder.normalize_requests(manager);
-        let size = self.listener.settings.positive("MaxRequestHeadersKB");
+        let size = self.listener.settings.max_request_headers_kb;
         extend(manager, json!({"max_request_headers_kb": size}));
         filter
     }

@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::chain::Chain;
 use crate::config::Builder;
 use crate::encode::Kind;
-use crate::fields::{Fields as _, extend};
+use crate::fields::extend;
+use crate::model::{
+    Chain, IngressGateway, IngressLimits, IngressListener, IngressService, Limits, Tls, Upstream,
+    UpstreamSettings,
+};
 use crate::parts::listener::{self, Direction};
 use crate::parts::tls::{self, OWN_CERTIFICATE};
 use crate::parts::{Protocol, route};
@@ -20,12 +23,15 @@ pub(crate) const INCOMPLETE_SDS: &str = "is left out: TLS.SDS needs ClusterName 
 /// A service behind a listener.
 struct Backend<'a> {
     /// Its block in the entry, or that of the wildcard.
-    settings: &'a Value,
+    settings: &'a IngressService,
     chain: &'a Chain,
 }
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
-    let entry = builder.view.entry(INGRESS, builder.identity());
+    let entry = &builder
+        .view
+        .entry::<IngressGateway>(builder.identity())
+        .unwrap_or_default();
     let leaf = match builder.view.is_complete() {
         true => builder.add_leaf(
             OWN_CERTIFICATE,
@@ -34,9 +40,8 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
         ),
         false => None,
     };
-    for listener in entry.list("Listeners") {
-        let port = listener.number("Port").unwrap_or(0);
-        let settings = tls_settings(entry, listener);
+    for listener in &entry.listeners {
+        let (port, settings) = (listener.port, listener.tls.or(&entry.tls));
         builder.check_tls(&settings);
         if !has_complete_sds(&settings, listener) {
             builder
@@ -45,17 +50,17 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
             continue;
         }
         let backends = backends(builder, entry, listener);
-        let (name, chains) = match (Protocol::parse(listener.text("Protocol")), backends.first()) {
+        let (name, chains) = match (Protocol::parse(&listener.protocol), backends.first()) {
             (_, None) => continue,
             (Protocol::Tcp, Some(Backend { chain, .. })) => {
                 let filter = builder.chain_filter(&chain.service_name, chain);
-                let tls = listener_tls(entry, listener, Protocol::Tcp);
+                let tls = listener_tls(&settings, Protocol::Tcp);
                 let chains = vec![json!({"filters": [filter], "transport_socket": tls})];
                 (chain.service_name.as_str(), chains)
             }
             (_, Some(_)) => (
-                listener.text("Protocol"),
-                http_chains(builder, entry, listener, &backends),
+                listener.protocol.as_str(),
+                http_chains(builder, listener, &settings, &backends),
             ),
         };
         let reads_sni = chains
@@ -78,29 +83,25 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
 }
 
 /// Whether the `SDS` blocks of a listener are complete. Otherwise it would serve without TLS what was meant to have it.
-pub(crate) fn has_complete_sds(settings: &Value, listener: &Value) -> bool {
-    let is_http = Protocol::parse(listener.text("Protocol")).is_http();
-    let cluster = settings.field("SDS").given("ClusterName");
-    let has_default = settings.field("SDS").given("CertResource").is_some();
-    let is_complete = |service: &Value| {
-        let own = service.field("TLS").field("SDS");
-        match (
-            own.given("CertResource"),
-            own.given("ClusterName").or(cluster),
-        ) {
-            (Some(_), cluster) => cluster.is_some() && is_http && !service.list("Hosts").is_empty(),
-            (None, Some(_)) => has_default || settings.flag("Enabled"),
-            (None, None) => !has_default,
+pub(crate) fn has_complete_sds(settings: &Tls, listener: &IngressListener) -> bool {
+    let is_http = Protocol::parse(&listener.protocol).is_http();
+    let has_default = settings.sds.cert_resource.is_some();
+    let is_complete = |service: &IngressService| {
+        let own = &service.tls.sds;
+        let has_cluster = own.cluster_name.is_some() || settings.sds.cluster_name.is_some();
+        match own.cert_resource {
+            Some(_) => has_cluster && is_http && !service.hosts.is_empty(),
+            None if has_cluster => has_default || settings.enabled,
+            None => !has_default,
         }
     };
-    listener.list("Services").iter().all(is_complete)
+    listener.services.iter().all(is_complete)
 }
 
 /// The names that the gateway's certificate needs, if a listener shows it to clients.
-fn certified_hosts(builder: &Builder<'_>, entry: &Value) -> Vec<String> {
-    let listeners = entry.list("Listeners");
-    let is_enabled = |of: &Value| of.field("TLS").flag("Enabled");
-    if !is_enabled(entry) && !listeners.iter().any(is_enabled) {
+fn certified_hosts(builder: &Builder<'_>, entry: &IngressGateway) -> Vec<String> {
+    let listeners = &entry.listeners;
+    if !entry.tls.enabled && !listeners.iter().any(|one| one.tls.enabled) {
         return Vec::new();
     }
     let mut hosts = BTreeSet::new();
@@ -108,10 +109,8 @@ fn certified_hosts(builder: &Builder<'_>, entry: &Value) -> Vec<String> {
         hosts.insert(format!("*.ingress.{domain}"));
         hosts.insert(format!("*.ingress.{}.{domain}", builder.datacenter()));
     }
-    let services = listeners
-        .iter()
-        .flat_map(|listener| listener.list("Services"));
-    let named = services.flat_map(|service| service.texts("Hosts"));
+    let services = listeners.iter().flat_map(|listener| &listener.services);
+    let named = services.flat_map(|service| &service.hosts);
     hosts.extend(
         named
             .map(|host| without_port(host).to_lowercase())
@@ -125,78 +124,54 @@ fn without_port(host: &str) -> &str {
 }
 
 /// The services of a listener. Adds their clusters.
-fn backends<'a>(builder: &mut Builder<'a>, entry: &Value, listener: &'a Value) -> Vec<Backend<'a>> {
-    let listed = listener.list("Services");
-    let mut services: Vec<(&str, &Value)> =
-        listed.iter().map(|one| (one.text("Name"), one)).collect();
+fn backends<'a: 'b, 'b>(
+    builder: &mut Builder<'a>,
+    entry: &IngressGateway,
+    listener: &'b IngressListener,
+) -> Vec<Backend<'b>> {
+    let listed = listener.services.iter();
+    let mut services: Vec<_> = listed.map(|one| (one.name.as_str(), one)).collect();
     if let Some(at) = services.iter().position(|(name, _)| *name == ANY) {
         let (_, wildcard) = services.remove(at);
         let rows = builder.view.gateway_services(builder.identity()).iter();
         let rows = rows.filter(|row| row.kind == INGRESS && row.from_wildcard);
-        let rows = rows.filter(|row| Some(row.port.into()) == listener.number("Port"));
+        let rows = rows.filter(|row| u32::from(row.port) == listener.port);
         services.extend(rows.map(|row| (row.service.as_str(), wildcard)));
     }
     let mut backends = Vec::new();
     for (name, settings) in services {
-        if let Some(chain) = builder.chain_of(&json!({"DestinationName": name})) {
-            builder.add_clusters(chain, &limits(entry.field("Defaults"), settings));
+        if let Some(chain) = builder.chain_of(&Upstream::to(name)) {
+            builder.add_clusters(chain, &limits(&settings.limits, &entry.defaults));
             backends.push(Backend { settings, chain });
         }
     }
     backends
 }
 
-/// `Limits` and `PassiveHealthCheck` of a service, as an upstream has them.
-fn limits(defaults: &Value, service: &Value) -> Value {
-    let names = [
-        "MaxConnections",
-        "MaxPendingRequests",
-        "MaxConcurrentRequests",
-    ];
-    let limits = names.map(|name| (name, service.positive(name).or(defaults.positive(name))));
-    let mut check = json!({});
-    extend(&mut check, defaults.field("PassiveHealthCheck").clone());
-    extend(&mut check, service.field("PassiveHealthCheck").clone());
-    json!({"Limits": Value::from_iter(limits), "PassiveHealthCheck": check})
-}
-
-/// The `TLS` of a listener, with the gateway's as defaults.
-pub(crate) fn tls_settings(entry: &Value, listener: &Value) -> Value {
-    let (all, own) = (entry.field("TLS"), listener.field("TLS"));
-    let (mut settings, mut sds) = (json!({}), json!({}));
-    for of in [all, own] {
-        extend(&mut settings, of.clone());
-        extend(&mut sds, of.field("SDS").clone());
+/// The limits of a service, as an upstream has them.
+fn limits(own: &IngressLimits, defaults: &IngressLimits) -> UpstreamSettings {
+    UpstreamSettings {
+        limits: Limits::lowest(&[&own.limits], &defaults.limits),
+        passive_health_check: Some(own.passive_health_check.or(&defaults.passive_health_check)),
+        ..UpstreamSettings::default()
     }
-    extend(
-        &mut settings,
-        json!({"Enabled": all.flag("Enabled") || own.flag("Enabled"), "SDS": sds}),
-    );
-    settings
 }
 
 /// The transport socket of a listener; `None` without TLS.
-fn listener_tls(entry: &Value, listener: &Value, protocol: Protocol) -> Option<Value> {
-    let settings = tls_settings(entry, listener);
-    let own = settings
-        .flag("Enabled")
-        .then(|| tls::secret(OWN_CERTIFICATE));
-    let secret = tls::external_secret(settings.field("SDS"), "").or(own)?;
-    Some(tls::public_tls(&settings, &[secret], protocol))
+fn listener_tls(settings: &Tls, protocol: Protocol) -> Option<Value> {
+    let own = settings.enabled.then(|| tls::secret(OWN_CERTIFICATE));
+    let secret = tls::external_secret(&settings.sds, &settings.sds).or(own)?;
+    Some(tls::public_tls(settings, &[secret], protocol))
 }
 
 /// A filter chain for each service with a certificate of its own, and one for all others. Adds their routes.
 fn http_chains(
     builder: &mut Builder<'_>,
-    entry: &Value,
-    listener: &Value,
+    listener: &IngressListener,
+    settings: &Tls,
     backends: &[Backend<'_>],
 ) -> Vec<Value> {
-    let (port, settings) = (
-        listener.number("Port").unwrap_or(0),
-        tls_settings(entry, listener),
-    );
-    let protocol = Protocol::parse(listener.text("Protocol"));
+    let (port, protocol) = (listener.port, Protocol::parse(&listener.protocol));
     let filter = |builder: &mut Builder<'_>, name: String, hosts: Vec<Value>| {
         builder.add(Kind::Route, builder.route_config(&name, hosts));
         builder.http_proxy(&format!("ingress_upstream_{name}"), &name, protocol)
@@ -211,35 +186,31 @@ fn http_chains(
             continue;
         }
         let mut host = route::virtual_host(service, &domains, route::of_chain(backend.chain));
-        route::change_headers(&mut host, backend.settings);
-        let sds = backend.settings.field("TLS").field("SDS");
-        let Some(secret) = tls::external_secret(sds, settings.field("SDS").text("ClusterName"))
-        else {
+        route::change_headers(&mut host, &backend.settings.headers);
+        let Some(secret) = tls::external_secret(&backend.settings.tls.sds, &settings.sds) else {
             others.push(host);
             continue;
         };
-        let names: BTreeSet<&str> = backend
-            .settings
-            .texts("Hosts")
-            .into_iter()
-            .map(without_port)
-            .collect();
+        let hosts = backend.settings.hosts.iter();
+        let names: BTreeSet<&str> = hosts.map(|host| without_port(host)).collect();
         chains.push(json!({
             "filter_chain_match": {"server_names": names},
             "filters": [filter(builder, format!("{port}_{service}"), vec![host])],
-            "transport_socket": tls::public_tls(&settings, &[secret], protocol),
+            "transport_socket": tls::public_tls(settings, &[secret], protocol),
         }));
     }
     if !others.is_empty() {
         let filter = filter(builder, port.to_string(), others);
-        chains.push(json!({"filters": [filter], "transport_socket": listener_tls(entry, listener, protocol)}));
+        chains.push(
+            json!({"filters": [filter], "transport_socket": listener_tls(settings, protocol)}),
+        );
     }
     chains
 }
 
 /// The values of the `Host` header that select a service. Clients add the port unless it is the default one.
 fn domains(backend: &Backend<'_>, port: u32) -> Vec<String> {
-    let hosts = backend.settings.texts("Hosts");
+    let hosts = &backend.settings.hosts;
     if hosts.is_empty() {
         return vec![format!("{}.ingress.*", backend.chain.service_name)];
     }
@@ -247,9 +218,5 @@ fn domains(backend: &Backend<'_>, port: u32) -> Vec<String> {
         .iter()
         .filter(|host| !host.contains(':') && **host != ANY);
     let with_port: Vec<String> = without.map(|host| format!("{host}:{port}")).collect();
-    hosts
-        .into_iter()
-        .map(str::to_owned)
-        .chain(with_port)
-        .collect()
+    hosts.iter().cloned().chain(with_port).collect()
 }

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::facts::Need;
-use crate::fields::Fields as _;
 use crate::instances::{Network, Selection, Source};
+use crate::model::ServiceResolver;
 use crate::parts::listener::{self, Direction};
-use crate::parts::{Protocol, cluster, extension, route};
+use crate::parts::{Protocol, cluster, extension};
 use agent_state::ServiceGroup;
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
@@ -53,9 +53,14 @@ fn datacenter_sni(builder: &Builder<'_>, datacenter: &str) -> String {
 }
 
 fn new_cluster(builder: &Builder<'_>, name: &str, timeout: Option<Duration>) -> Value {
-    let timeout = timeout.or(builder.settings().millis("connect_timeout_ms"));
+    let settings = builder.settings();
+    let timeout = timeout.or(settings.connect_timeout_ms.map(Into::into));
     let mut cluster = cluster::new(name, timeout, Protocol::Tcp);
-    cluster::set_limits(&mut cluster, builder.settings());
+    cluster::set_limits(
+        &mut cluster,
+        &settings.limits,
+        settings.passive_health_check.as_ref(),
+    );
     cluster
 }
 
@@ -63,15 +68,12 @@ fn new_cluster(builder: &Builder<'_>, name: &str, timeout: Option<Duration>) -> 
 fn add_datacenter(builder: &mut Builder<'_>, datacenter: &str) -> String {
     let (name, settings) = (datacenter_sni(builder, datacenter), builder.settings());
     let mut cluster = new_cluster(builder, &name, None);
-    if settings.flag("envoy_gateway_remote_tcp_enable_keepalive") {
-        let fields = ["keepalive_time", "keepalive_interval", "keepalive_probes"];
-        let fields = fields.map(|name| {
-            (
-                name,
-                settings.positive(&format!("envoy_gateway_remote_tcp_{name}")),
-            )
-        });
-        cluster["upstream_connection_options"] = json!({"tcp_keepalive": Value::from_iter(fields)});
+    if settings.envoy_gateway_remote_tcp_enable_keepalive {
+        cluster["upstream_connection_options"] = json!({"tcp_keepalive": {
+            "keepalive_time": settings.envoy_gateway_remote_tcp_keepalive_time,
+            "keepalive_interval": settings.envoy_gateway_remote_tcp_keepalive_interval,
+            "keepalive_probes": settings.envoy_gateway_remote_tcp_keepalive_probes,
+        }});
     }
     builder.add_cluster(cluster, builder.mesh_gateways(datacenter));
     name
@@ -79,16 +81,13 @@ fn add_datacenter(builder: &mut Builder<'_>, datacenter: &str) -> String {
 
 /// Adds a cluster for a service of this datacenter, and for each of its subsets.
 fn add_service(builder: &mut Builder<'_>, service: &str) {
-    let resolver = builder.view.entry("service-resolver", service);
-    let subsets = resolver
-        .pairs("Subsets")
-        .map(|(name, subset)| (name.as_str(), subset));
-    for (subset, settings) in [("", &Value::Null)].into_iter().chain(subsets) {
+    let resolver: ServiceResolver = builder.view.entry(service).unwrap_or_default();
+    for (subset, settings) in resolver.all_and_subsets() {
         let name = builder.sni(service, subset, builder.datacenter());
-        let mut cluster = new_cluster(builder, &name, resolver.duration("ConnectTimeout"));
+        let mut cluster = new_cluster(builder, &name, resolver.connect_timeout);
         // The gateway sees no requests that it could hash.
-        if route::hash_policies(resolver.field("LoadBalancer")).is_none() {
-            cluster::set_balancer(&mut cluster, resolver.field("LoadBalancer"));
+        if !resolver.load_balancer.is_hashing() {
+            cluster::set_balancer(&mut cluster, &resolver.load_balancer);
         }
         let all = Selection::new(Source::Mesh, service, builder.datacenter());
         builder.add_cluster(cluster, cluster::of_subset(all, settings, Network::Lan));

@@ -8,6 +8,7 @@ use super::{transparent, upstreams};
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::fields::{Fields as _, extend, seconds};
+use crate::model::ExposedPath;
 use crate::parts::inbound::Inbound;
 use crate::parts::listener::{self, CONNECTION_MANAGER, Direction};
 use crate::parts::rbac::{Intentions, Layer};
@@ -19,33 +20,29 @@ const LOCAL_APP: &str = "local_app";
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     let leaf = builder.add_leaf(OWN_CERTIFICATE, builder.identity(), Vec::new());
-    let protocol = Protocol::parse(builder.settings().text("protocol"));
-    let extensions = builder.proxy.list("EnvoyExtensions");
+    let protocol = Protocol::parse(&builder.settings().protocol);
+    let extensions = &builder.proxy.envoy_extensions;
     let intentions = builder.intentions(builder.identity(), extensions);
     add_local_app(builder, protocol);
-    match builder.settings().given("envoy_public_listener_json") {
-        Some(_) => add_custom_public_listener(builder, protocol, &intentions),
+    match &builder.settings().envoy_public_listener_json {
+        Some(text) => add_custom_public_listener(builder, text, protocol, &intentions),
         None => add_public_listener(builder, protocol, &intentions),
     }
-    let paths = builder.proxy.field("Expose").list("Paths");
+    let paths = &builder.proxy.expose.paths;
     for path in paths.iter().chain(&builder.agent.exposed_checks) {
         add_exposed_path(builder, path);
     }
-    for upstream in builder.proxy.list("Upstreams") {
+    for upstream in &builder.proxy.upstreams {
         upstreams::add(builder, upstream);
     }
-    if is_transparent(builder) {
+    if builder.proxy.is_transparent() {
         transparent::add(builder);
     }
     leaf
 }
 
-fn is_transparent(builder: &Builder<'_>) -> bool {
-    builder.proxy.text("Mode") == "transparent"
-}
-
 fn public_host<'a>(builder: &Builder<'a>) -> &'a str {
-    let host = builder.settings().given("bind_address");
+    let host = builder.settings().bind_address.as_deref();
     host.map_or_else(
         || builder.bind_host(&builder.service.address),
         listener::exact_host,
@@ -60,12 +57,15 @@ fn local_cluster(
     protocol: Protocol,
 ) -> Value {
     let proxy = builder.proxy;
-    let timeout = builder.settings().millis("local_connect_timeout_ms");
+    let timeout = builder.settings().local_connect_timeout_ms;
     let mut cluster = cluster::new(name, timeout, protocol);
-    let host = proxy.given("LocalServiceAddress").unwrap_or("127.0.0.1");
-    let address = match (port, proxy.given("LocalServiceSocketPath")) {
+    let host = proxy
+        .local_service_address
+        .as_deref()
+        .unwrap_or("127.0.0.1");
+    let address = match (port, &proxy.local_service_socket_path) {
         (None, Some(path)) => json!({"pipe": {"path": path}}),
-        (port, _) => socket_address(host, port.or(proxy.number("LocalServicePort")).unwrap_or(0)),
+        (port, _) => socket_address(host, port.unwrap_or(proxy.local_service_port)),
     };
     cluster::set_address(&mut cluster, address);
     cluster
@@ -73,12 +73,12 @@ fn local_cluster(
 
 fn add_local_app(builder: &mut Builder<'_>, protocol: Protocol) {
     let (settings, key) = (builder.settings(), "envoy_local_cluster_json");
-    let cluster = match settings.given(key) {
-        Some(_) => custom::resource(builder.view, settings, key, Kind::Cluster),
+    let cluster = match &settings.envoy_local_cluster_json {
+        Some(text) => custom::resource(builder.view, key, text, Kind::Cluster),
         None => {
             let mut cluster = local_cluster(builder, LOCAL_APP, None, protocol);
             // Envoy's own limit of 1,024 would apply before a higher one of the listener.
-            if let Some(most) = settings.positive("max_inbound_connections") {
+            if let Some(most) = settings.max_inbound_connections {
                 cluster["circuit_breakers"] = json!({"thresholds": [{"max_connections": most}]});
             }
             Some(cluster)
@@ -91,7 +91,7 @@ fn add_local_app(builder: &mut Builder<'_>, protocol: Protocol) {
 
 fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions: &Intentions<'_>) {
     let settings = builder.settings();
-    let timeout = settings.millis("local_request_timeout_ms");
+    let timeout = settings.local_request_timeout_ms;
     let mut chain = builder.inbound_chain(Inbound {
         stat_prefix: PUBLIC_LISTENER,
         routes: PUBLIC_LISTENER,
@@ -101,10 +101,10 @@ fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions
         intentions,
         options: json!({
             "timeout": timeout.filter(|_| protocol.is_http()).map(seconds),
-            "idle_timeout": settings.millis("local_idle_timeout_ms").map(seconds),
+            "idle_timeout": settings.local_idle_timeout_ms.map(seconds),
         }),
     });
-    if let Some(most) = settings.positive("max_inbound_connections") {
+    if let Some(most) = settings.max_inbound_connections {
         let fields = json!({"stat_prefix": "inbound_connection_limit", "max_connections": most});
         let message = "filters.network.connection_limit.v3.ConnectionLimit";
         let limit = extension("envoy.filters.network.connection_limit", message, fields);
@@ -114,7 +114,7 @@ fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions
     let filters = permissive
         .is_some()
         .then(|| [listener::original_destination()]);
-    let port = settings.positive("bind_port");
+    let port = settings.bind_port.map(u32::from);
     let address = (
         public_host(builder),
         port.unwrap_or(builder.service.port.into()),
@@ -122,14 +122,14 @@ fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions
     let chains = [chain].into_iter().chain(permissive).collect();
     let mut listener = builder.listener(PUBLIC_LISTENER, address, Direction::Inbound, chains);
     extend(&mut listener, json!({"listener_filters": filters}));
-    listener::balance(&mut listener, settings.text("balance_inbound_connections"));
+    listener::balance(&mut listener, &settings.balance_inbound_connections);
     builder.add_inbound_listener(listener);
 }
 
 /// With `MutualTLSMode = "permissive"`, connections to the application's own port pass without TLS and intentions.
 fn permissive_chain(builder: &Builder<'_>) -> Option<Value> {
-    let port = builder.proxy.positive("LocalServicePort")?;
-    (is_transparent(builder) && builder.proxy.text("MutualTLSMode") == "permissive").then(|| {
+    let (proxy, port) = (builder.proxy, builder.proxy.local_service_port);
+    (port > 0 && proxy.is_transparent() && proxy.mutual_tls_mode == "permissive").then(|| {
         let filter = builder.tcp_proxy("permissive_public_listener", LOCAL_APP, Value::Null);
         json!({"filter_chain_match": {"destination_port": port}, "filters": [filter]})
     })
@@ -138,11 +138,12 @@ fn permissive_chain(builder: &Builder<'_>) -> Option<Value> {
 /// Adds the listener of `envoy_public_listener_json`. Each of its filter chains gets mutual TLS and the intentions.
 fn add_custom_public_listener(
     builder: &mut Builder<'_>,
+    text: &str,
     protocol: Protocol,
     intentions: &Intentions<'_>,
 ) {
-    let (settings, key) = (builder.settings(), "envoy_public_listener_json");
-    let Some(custom) = custom::resource(builder.view, settings, key, Kind::Listener) else {
+    let key = "envoy_public_listener_json";
+    let Some(custom) = custom::resource(builder.view, key, text, Kind::Listener) else {
         return;
     };
     let guard = |chain: &mut Value, layer: Layer| {
@@ -150,7 +151,7 @@ fn add_custom_public_listener(
         let mut filters = chain["filters"].as_array_mut().into_iter().flatten();
         // With filters of its own for upgrades, a connection manager would bypass the one that is added here.
         let manager = filters.find(|filter| {
-            let config = filter.field("typed_config");
+            let config = &filter["typed_config"];
             let mut upgrades = config.list("upgrade_configs").iter();
             filter.text("name") == CONNECTION_MANAGER
                 && config.text("@type").ends_with(".HttpConnectionManager")
@@ -186,17 +187,15 @@ fn prepend_filter(chain: &mut Value, filter: Value) {
 }
 
 /// Adds a listener that passes one path to the application, without TLS and intentions.
-fn add_exposed_path(builder: &mut Builder<'_>, path: &Value) {
-    let ports = path
-        .positive("ListenerPort")
-        .zip(path.positive("LocalPathPort"));
-    let Some((port, local_port)) = ports else {
-        let path = path.text("Path");
+fn add_exposed_path(builder: &mut Builder<'_>, path: &ExposedPath) {
+    let (port, local_port) = (path.listener_port, path.local_path_port);
+    if port == 0 || local_port == 0 {
+        let path = &path.path;
         return builder.view.warn(format!(
             "the path {path:?} is not exposed: set its ListenerPort and LocalPathPort"
         ));
-    };
-    let (protocol, cluster) = match Protocol::parse(path.text("Protocol")).is_http2() {
+    }
+    let (protocol, cluster) = match Protocol::parse(&path.protocol).is_http2() {
         true => (
             Protocol::Http2,
             format!("exposed_cluster_{local_port}_http2"),
@@ -209,15 +208,15 @@ fn add_exposed_path(builder: &mut Builder<'_>, path: &Value) {
     );
 
     let letters = path
-        .text("Path")
+        .path
         .replace(|letter: char| !letter.is_ascii_alphanumeric(), "");
     let routes = format!("exposed_path_filter_{letters}_{port}");
-    let only_path = json!({"match": {"path": path.text("Path")}, "route": {"cluster": cluster}});
+    let only_path = json!({"match": {"path": path.path}, "route": {"cluster": cluster}});
     let host = route::virtual_host(&routes, &["*"], vec![only_path]);
     builder.add(Kind::Route, builder.route_config(&routes, vec![host]));
 
     let mut chain = json!({"filters": [builder.http_proxy(&routes, &routes, protocol)]});
-    if path.flag("ParsedFromCheck") {
+    if path.parsed_from_check {
         // Only the agent may use the listener of a check.
         let mut sources = vec![json!({"address_prefix": "127.0.0.0", "prefix_len": 8})];
         let mut agents = vec![IpAddr::from(Ipv6Addr::LOCALHOST), builder.agent.address];

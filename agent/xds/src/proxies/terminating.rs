@@ -4,8 +4,11 @@ use serde_json::{Value, json};
 
 use crate::config::Builder;
 use crate::encode::Kind;
-use crate::fields::{Fields as _, extend, seconds};
+use crate::fields::{extend, seconds};
 use crate::instances::{Network, Selection, Source};
+use crate::model::{
+    Destination, Proxy, Read as _, ServiceDefaults, ServiceResolver, TerminatingGateway,
+};
 use crate::parts::inbound::Inbound;
 use crate::parts::listener::{self, Direction};
 use crate::parts::{Protocol, cluster, route, socket_address, tls};
@@ -14,11 +17,11 @@ use agent_state::entries::gateways::{GatewayService, TERMINATING};
 use agent_state::entries::intentions::ANY;
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
-    let entry = builder.view.entry(TERMINATING, builder.identity());
+    let entry = builder.view.entry(builder.identity()).unwrap_or_default();
     let mut chains = Vec::new();
     for linked in builder.view.gateway_services(builder.identity()) {
         if linked.kind == TERMINATING {
-            chains.extend(add_service(builder, entry, linked));
+            chains.extend(add_service(builder, &entry, linked));
         }
     }
     for address in builder.bind_addresses() {
@@ -32,7 +35,11 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
 }
 
 /// Adds the clusters of a linked service, and returns a filter chain for each.
-fn add_service(builder: &mut Builder<'_>, entry: &Value, linked: &GatewayService) -> Vec<Value> {
+fn add_service(
+    builder: &mut Builder<'_>,
+    entry: &TerminatingGateway,
+    linked: &GatewayService,
+) -> Vec<Value> {
     let (view, service) = (builder.view, linked.service.as_str());
     if let Some(problem) = tls_problem(&linked.ca_file, &linked.sni) {
         view.warn(format!("the service {service:?} {problem}"));
@@ -42,32 +49,31 @@ fn add_service(builder: &mut Builder<'_>, entry: &Value, linked: &GatewayService
     }
     let certificate = format!("connect_leaf~{service}");
     let leaf = builder.add_leaf(&certificate, service, Vec::new());
-    let central = central_config::merged(service, &Value::Null, view);
-    let protocol = Protocol::parse(central.object("Config").text("protocol"));
-    let intentions = builder.intentions(service, central.list("EnvoyExtensions"));
-    let resolver = view.entry("service-resolver", service);
+    let central = Proxy::from_json(&central_config::merged(service, &Value::Null, view));
+    let protocol = Protocol::parse(&central.config.protocol);
+    let intentions = builder.intentions(service, &central.envoy_extensions);
+    let resolver: ServiceResolver = view.entry(service).unwrap_or_default();
     if leaf.is_none() {
         return Vec::new();
     }
     let name = if linked.from_wildcard { ANY } else { service };
-    let listed = entry
-        .list("Services")
-        .iter()
-        .find(|one| one.text("Name") == name);
-    let keeps_host = listed.is_some_and(|listed| listed.flag("DisableAutoHostRewrite"));
-    let destination = view.entry("service-defaults", service).field("Destination");
+    let listed = entry.services.iter().find(|one| one.name == name);
+    let keeps_host = listed.is_some_and(|listed| listed.disable_auto_host_rewrite);
+    let destination = view
+        .entry::<ServiceDefaults>(service)
+        .and_then(|defaults| defaults.destination);
     let options = protocol.is_http().then(|| {
         json!({
-            "auto_host_rewrite": (!keeps_host && destination.is_null()).then_some(true),
-            "timeout": resolver.duration("RequestTimeout").map(seconds),
-            "hash_policy": route::hash_policies(resolver.field("LoadBalancer")),
+            "auto_host_rewrite": (!keeps_host && destination.is_none()).then_some(true),
+            "timeout": resolver.request_timeout.map(seconds),
+            "hash_policy": route::hash_policies(&resolver.load_balancer),
         })
     });
     let stat_prefix = format!(
         "upstream.{service}.default.default.{}",
         builder.datacenter()
     );
-    let clusters = add_clusters(builder, linked, resolver, destination, protocol);
+    let clusters = add_clusters(builder, linked, &resolver, destination, protocol);
     let chain = |name: String| {
         let mut chain = builder.inbound_chain(Inbound {
             stat_prefix: &stat_prefix,
@@ -88,35 +94,33 @@ fn add_service(builder: &mut Builder<'_>, entry: &Value, linked: &GatewayService
 fn add_clusters(
     builder: &mut Builder<'_>,
     linked: &GatewayService,
-    resolver: &Value,
-    destination: &Value,
+    resolver: &ServiceResolver,
+    destination: Option<Destination>,
     protocol: Protocol,
 ) -> Vec<String> {
     let (service, datacenter) = (&linked.service, builder.datacenter());
-    let own_timeout = builder.settings().millis("connect_timeout_ms");
-    let timeout = resolver.duration("ConnectTimeout").or(own_timeout);
+    let own_timeout = builder.settings().connect_timeout_ms.map(Into::into);
+    let timeout = resolver.connect_timeout.or(own_timeout);
     let more = json!({"transport_socket": onward_tls(linked), "outlier_detection": {}});
     let new = |name: &str| {
         let mut cluster = cluster::new(name, timeout, protocol);
-        cluster::set_balancer(&mut cluster, resolver.field("LoadBalancer"));
+        cluster::set_balancer(&mut cluster, &resolver.load_balancer);
         extend(&mut cluster, more.clone());
         cluster
     };
     let mut names = Vec::new();
-    for address in destination.texts("Addresses") {
-        let name = builder.destination_sni(service, address);
-        if !builder.has_cluster(&name) {
-            let (mut cluster, port) = (new(&name), destination.number("Port").unwrap_or(0));
-            cluster::set_address(&mut cluster, socket_address(address, port));
-            builder.add(Kind::Cluster, cluster);
-            names.push(name);
+    if let Some(destination) = destination {
+        for address in &destination.addresses {
+            let name = builder.destination_sni(service, address);
+            if !builder.has_cluster(&name) {
+                let mut cluster = new(&name);
+                cluster::set_address(&mut cluster, socket_address(address, destination.port));
+                builder.add(Kind::Cluster, cluster);
+                names.push(name);
+            }
         }
-    }
-    if destination.is_null() {
-        let subsets = resolver
-            .pairs("Subsets")
-            .map(|(name, subset)| (name.as_str(), subset));
-        for (subset, settings) in [("", &Value::Null)].into_iter().chain(subsets) {
+    } else {
+        for (subset, settings) in resolver.all_and_subsets() {
             let name = builder.sni(service, subset, datacenter);
             if !builder.has_cluster(&name) {
                 let all = Selection::new(Source::Service, service, datacenter);

@@ -4,20 +4,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::upstreams::id_of;
 use crate::assignment::Assignment;
-use crate::chain::Chain;
 use crate::config::{Builder, merged};
 use crate::encode::Kind;
 use crate::facts::Need;
 use crate::fields::{Fields as _, extend};
 use crate::instances::{Network, Selection, Source};
+use crate::model::{Action, Chain, Destination, Read as _, ServiceDefaults, Upstream};
 use crate::parts::listener::{self, Direction};
 use crate::parts::{Protocol, cluster, route, single_address};
-use agent_state::entries::intentions::{ANY, is_local};
+use agent_state::entries::intentions::ANY;
 use agent_state::{ServiceGroup, topology};
 
 const PORT: u32 = 15001;
@@ -45,38 +46,30 @@ pub(super) fn add(builder: &mut Builder<'_>) {
     for upstream in &upstreams {
         let defaults = builder
             .view
-            .entry("service-defaults", upstream.text("DestinationName"));
-        if defaults.field("Destination").is_object() {
-            add_destination(
-                builder,
-                upstream,
-                defaults.field("Destination"),
-                &mut chains,
-            );
+            .entry::<ServiceDefaults>(&upstream.destination_name);
+        if let Some(destination) = defaults.and_then(|defaults| defaults.destination) {
+            add_destination(builder, upstream, &destination, &mut chains);
         } else if let Some(chain) = builder.chain_of(upstream) {
             add_service(builder, upstream, chain, &mut chains);
         }
     }
-    let is_open = !builder
-        .mesh
-        .field("TransparentProxy")
-        .flag("MeshDestinationsOnly");
+    let is_open = !builder.mesh.transparent_proxy.mesh_destinations_only;
     let default_chain = is_open.then(|| {
-        let mut cluster = cluster::new(ORIGINAL_DESTINATION, None, Protocol::Tcp);
+        let mut cluster = cluster::new(ORIGINAL_DESTINATION, None::<Duration>, Protocol::Tcp);
         cluster::set_original_destination(&mut cluster);
         builder.add(Kind::Cluster, cluster);
         let stat_prefix = format!("upstream.{ORIGINAL_DESTINATION}");
         json!({"filters": [builder.tcp_proxy(&stat_prefix, ORIGINAL_DESTINATION, Value::Null)]})
     });
-    let port = builder
-        .proxy
-        .field("TransparentProxy")
-        .positive("OutboundListenerPort");
+    let port = builder.proxy.transparent_proxy.outbound_listener_port;
     let filters = [listener::original_destination()]
         .into_iter()
         .chain(chains.tls_inspector());
     let filters: Vec<Value> = filters.collect();
-    let (address, chains) = (("127.0.0.1", port.unwrap_or(PORT)), chains.finish(builder));
+    let (address, chains) = (
+        ("127.0.0.1", port.map_or(PORT, u32::from)),
+        chains.finish(builder),
+    );
     let mut listener = builder.listener("outbound_listener", address, Direction::Outbound, chains);
     if listener["filter_chains"] == json!([{"filters": []}]) && is_open {
         listener["filter_chains"] = json!([]);
@@ -89,20 +82,13 @@ pub(super) fn add(builder: &mut Builder<'_>) {
 }
 
 /// The upstreams by intentions, with their settings from the registration and from central configuration.
-fn upstreams(builder: &Builder<'_>) -> Vec<Value> {
+fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     let (view, source) = (builder.view, builder.identity());
-    let entries = view.entries(Need::IntentionsFrom(source.to_owned()));
+    let entries = view.intentions(Need::IntentionsFrom(source.to_owned()));
     let mut allowed = BTreeMap::new();
     for entry in entries.unwrap_or_default() {
-        for one in entry
-            .list("Sources")
-            .iter()
-            .filter(|one| one.as_object().is_some_and(is_local))
-        {
-            allowed.insert(
-                (entry.text("Name"), one.text("Name")),
-                one.text("Action") != "deny",
-            );
+        for one in entry.local_sources() {
+            allowed.insert((&*entry.name, &*one.name), one.action != Some(Action::Deny));
         }
     }
     let is_allowed = |name: &&String| {
@@ -110,10 +96,12 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Value> {
         let deciding = by_precedence.iter().find_map(|key| allowed.get(key));
         deciding.copied().unwrap_or(builder.agent.allows_by_default)
     };
+    // The merge with central configuration takes a registration as it is stored.
     let mut proxy = topology::proxy(builder.service);
     let registered: BTreeMap<String, &Value> = (proxy.list("Upstreams").iter())
-        .filter(|upstream| upstream.given("DestinationPeer").is_none())
-        .map(|upstream| (id_of(upstream, builder.datacenter()), upstream))
+        .map(|json| (Upstream::from_json(json), json))
+        .filter(|(upstream, _)| upstream.destination_peer.is_none())
+        .map(|(upstream, json)| (id_of(&upstream, builder.datacenter()), json))
         .collect();
     let upstream = |name: &String| match registered.get(name) {
         Some(registered) => Value::clone(registered),
@@ -126,15 +114,10 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Value> {
     extend(&mut proxy, json!({"Upstreams": upstreams}));
     let proxy = merged(builder.service, &proxy, builder.agent, view);
     // The merge appends upstreams that only entries name.
-    proxy
-        .list("Upstreams")
-        .iter()
-        .take(count)
-        .cloned()
-        .collect()
+    proxy.upstreams.into_iter().take(count).collect()
 }
 
-fn add_service(builder: &mut Builder<'_>, upstream: &Value, chain: &Chain, chains: &mut Chains) {
+fn add_service(builder: &mut Builder<'_>, upstream: &Upstream, chain: &Chain, chains: &mut Chains) {
     let (service, datacenter) = (&chain.service_name, builder.datacenter());
     let own = builder
         .view
@@ -145,17 +128,17 @@ fn add_service(builder: &mut Builder<'_>, upstream: &Value, chain: &Chain, chain
         .copied();
     let addresses = chains.take(chain.virtual_ips().chain(cluster_ips));
     if !addresses.is_empty() {
-        builder.add_clusters(chain, upstream.object("Config"));
+        builder.add_clusters(chain, &upstream.config);
         let filter = builder.chain_filter(service, chain);
         chains.by_address.push((addresses, filter));
     }
     let targets = chain
         .resolvers()
         .flat_map(|resolver| chain.targets_of(resolver));
-    for target in targets.filter(|target| target.text("Datacenter") == datacenter) {
-        let service = target.text("Service");
+    for target in targets.filter(|target| target.datacenter == datacenter) {
+        let service = &target.service;
         let found = builder.view.instances(&Selection {
-            is_dialed_directly: target.field("TransparentProxy").flag("DialedDirectly"),
+            is_dialed_directly: target.transparent_proxy.dialed_directly,
             ..Selection::new(Source::Mesh, service, datacenter)
         });
         let addresses = chains.take(
@@ -169,7 +152,7 @@ fn add_service(builder: &mut Builder<'_>, upstream: &Value, chain: &Chain, chain
         }
         let sni = builder.sni(service, "", datacenter);
         let name = format!("passthrough~{sni}");
-        let mut cluster = cluster::new(&name, target.duration("ConnectTimeout"), Protocol::Tcp);
+        let mut cluster = cluster::new(&name, target.connect_timeout, Protocol::Tcp);
         cluster::set_original_destination(&mut cluster);
         cluster["transport_socket"] = builder.outgoing_tls(&sni, service, datacenter);
         builder.add(Kind::Cluster, cluster);
@@ -184,20 +167,21 @@ fn add_service(builder: &mut Builder<'_>, upstream: &Value, chain: &Chain, chain
 /// Adds a destination outside the mesh, which terminating gateways lead to.
 fn add_destination(
     builder: &mut Builder<'_>,
-    upstream: &Value,
-    destination: &Value,
+    upstream: &Upstream,
+    destination: &Destination,
     chains: &mut Chains,
 ) {
-    let (service, settings) = (upstream.text("DestinationName"), upstream.object("Config"));
-    let (datacenter, port) = (
-        builder.datacenter(),
-        destination.number("Port").unwrap_or(0),
-    );
-    let protocol = Protocol::parse(settings.text("protocol"));
-    for address in destination.texts("Addresses") {
+    let (service, settings) = (&upstream.destination_name, &upstream.config);
+    let (datacenter, port) = (builder.datacenter(), destination.port);
+    let protocol = Protocol::parse(&settings.protocol);
+    for address in &destination.addresses {
         let name = builder.destination_sni(service, address);
-        let mut cluster = cluster::new(&name, settings.millis("connect_timeout_ms"), protocol);
-        cluster::set_limits(&mut cluster, settings);
+        let mut cluster = cluster::new(&name, settings.connect_timeout_ms, protocol);
+        cluster::set_limits(
+            &mut cluster,
+            &settings.limits,
+            settings.passive_health_check.as_ref(),
+        );
         cluster["transport_socket"] = builder.outgoing_tls(&name, service, datacenter);
         let gateways = Selection::new(Source::Mesh, service, datacenter);
         builder.add_cluster(cluster, Assignment::of(gateways, Network::Lan));

@@ -5,31 +5,35 @@ use serde_json::{Value, json};
 use crate::assignment::Assignment;
 use crate::config::Builder;
 use crate::encode::Kind;
-use crate::fields::Fields as _;
 use crate::instances::{Selection, Source};
+use crate::model::Upstream;
 use crate::parts::listener::{self, Direction};
 use crate::parts::{Protocol, cluster, custom, route};
 
 const CUSTOM_LISTENER: &str = "envoy_listener_json";
 
 /// Adds the listener and the clusters of an upstream.
-pub(super) fn add(builder: &mut Builder<'_>, upstream: &Value) {
-    let (name, settings) = (upstream.text("DestinationName"), upstream.object("Config"));
-    let socket = upstream.given("LocalBindSocketPath");
-    let port = upstream.positive("LocalBindPort");
-    if port.is_none() && socket.is_none() || !is_supported(builder, upstream) {
+pub(super) fn add(builder: &mut Builder<'_>, upstream: &Upstream) {
+    let (name, settings) = (&upstream.destination_name, &upstream.config);
+    let (port, socket) = (upstream.local_bind_port, &upstream.local_bind_socket_path);
+    if port == 0 && socket.is_none() || !is_supported(builder, upstream) {
         return;
     }
     let id = id_of(upstream, builder.datacenter());
-    let (filter, custom) = if upstream.text("DestinationType") == "prepared_query" {
-        let custom = custom::resource(builder.view, settings, CUSTOM_LISTENER, Kind::Listener);
+    let custom = settings.envoy_listener_json.as_ref();
+    let (filter, custom) = if upstream.is_prepared_query() {
+        let read =
+            |text: &String| custom::resource(builder.view, CUSTOM_LISTENER, text, Kind::Listener);
+        let custom = custom.and_then(read);
         (prepared_query(builder, &id, upstream), custom)
     } else {
         let Some(chain) = builder.chain_of(upstream) else {
             return;
         };
         builder.add_clusters(chain, settings);
-        match builder.escape_hatch(chain, settings, CUSTOM_LISTENER, Kind::Listener) {
+        match custom
+            .and_then(|text| builder.escape_hatch(chain, CUSTOM_LISTENER, text, Kind::Listener))
+        {
             None => (builder.chain_filter(&id, chain), None),
             custom => (Value::Null, custom),
         }
@@ -37,15 +41,14 @@ pub(super) fn add(builder: &mut Builder<'_>, upstream: &Value) {
     if let Some(custom) = custom {
         return builder.add(Kind::Listener, custom);
     }
-    let host = match upstream.given("LocalBindAddress") {
+    let host = match upstream.local_bind_address.as_deref() {
         None | Some("localhost") => "127.0.0.1",
         Some(host) => host,
     };
     let chains = vec![json!({"filters": [filter]})];
-    let mut listener =
-        builder.listener(&id, (host, port.unwrap_or(0)), Direction::Outbound, chains);
-    if let (None, Some(path)) = (port, socket) {
-        let mode = upstream.given("LocalBindSocketMode");
+    let mut listener = builder.listener(&id, (host, port), Direction::Outbound, chains);
+    if let (0, Some(path)) = (port, socket) {
+        let mode = upstream.local_bind_socket_mode.as_ref();
         let mode = mode.map(|mode| u32::from_str_radix(mode.trim_start_matches("0o"), 8));
         let Ok(mode) = mode.transpose() else {
             return builder.view.warn(format!(
@@ -55,39 +58,41 @@ pub(super) fn add(builder: &mut Builder<'_>, upstream: &Value) {
         listener["name"] = format!("{id}:{path}").into();
         listener["address"] = json!({"pipe": {"path": path, "mode": mode}});
     }
-    listener::balance(&mut listener, settings.text("balance_outbound_connections"));
+    listener::balance(&mut listener, &settings.balance_outbound_connections);
     builder.add(Kind::Listener, listener);
 }
 
 /// The name of an upstream in listeners and routes, as in Consul.
-pub(super) fn id_of(upstream: &Value, own_datacenter: &str) -> String {
-    let mut id = upstream.text("DestinationName").to_owned();
-    if upstream.text("DestinationType") == "prepared_query" {
+pub(super) fn id_of(upstream: &Upstream, own_datacenter: &str) -> String {
+    let mut id = upstream.destination_name.clone();
+    if upstream.is_prepared_query() {
         id.insert_str(0, "prepared_query:");
     }
-    match upstream
-        .given("Datacenter")
-        .filter(|name| *name != own_datacenter)
-    {
-        Some(datacenter) => format!("{id}?dc={datacenter}"),
-        None => id,
+    match &upstream.datacenter {
+        Some(datacenter) if datacenter != own_datacenter => format!("{id}?dc={datacenter}"),
+        _ => id,
     }
 }
 
 /// Traffic for a peer, another namespace or a named port must not reach the local service with that name instead.
-fn is_supported(builder: &Builder<'_>, upstream: &Value) -> bool {
-    let is_default = |field: &&str| matches!(upstream.text(field), "" | "default");
-    let scopes = ["DestinationNamespace", "DestinationPartition"].into_iter();
-    let others = ["DestinationPeer", "DestinationPort"].into_iter();
-    let others = others.filter(|field| upstream.given(field).is_some());
-    let Some(field) = scopes
-        .filter(|field| !is_default(field))
-        .chain(others)
-        .next()
-    else {
+fn is_supported(builder: &Builder<'_>, upstream: &Upstream) -> bool {
+    let is_other = |scope: &str| !matches!(scope, "" | "default");
+    let fields = [
+        (
+            "DestinationNamespace",
+            is_other(&upstream.destination_namespace),
+        ),
+        (
+            "DestinationPartition",
+            is_other(&upstream.destination_partition),
+        ),
+        ("DestinationPeer", upstream.destination_peer.is_some()),
+        ("DestinationPort", upstream.destination_port.is_some()),
+    ];
+    let Some((field, _)) = fields.into_iter().find(|(_, is_set)| *is_set) else {
         return true;
     };
-    let name = upstream.text("DestinationName");
+    let name = &upstream.destination_name;
     builder.view.warn(format!(
         "the upstream {name:?} has no listener, because {field} is not supported: remove that field"
     ));
@@ -95,16 +100,23 @@ fn is_supported(builder: &Builder<'_>, upstream: &Value) -> bool {
 }
 
 /// Adds the cluster of a prepared query, and returns the filter that leads to it.
-fn prepared_query(builder: &mut Builder<'_>, id: &str, upstream: &Value) -> Value {
-    let (query, settings) = (upstream.text("DestinationName"), upstream.object("Config"));
-    let datacenter = upstream.given("Datacenter").unwrap_or(builder.datacenter());
+fn prepared_query(builder: &mut Builder<'_>, id: &str, upstream: &Upstream) -> Value {
+    let (query, settings) = (upstream.destination_name.as_str(), &upstream.config);
+    let datacenter = upstream
+        .datacenter
+        .as_deref()
+        .unwrap_or(builder.datacenter());
     let name = format!(
         "{query}.default.{datacenter}.query.{}",
         builder.trust_domain
     );
-    let protocol = Protocol::parse(settings.text("protocol"));
-    let mut cluster = cluster::new(&name, settings.millis("connect_timeout_ms"), protocol);
-    cluster::set_limits(&mut cluster, settings);
+    let protocol = Protocol::parse(&settings.protocol);
+    let mut cluster = cluster::new(&name, settings.connect_timeout_ms, protocol);
+    cluster::set_limits(
+        &mut cluster,
+        &settings.limits,
+        settings.passive_health_check.as_ref(),
+    );
 
     // The query decides on the service, and its failover on the datacenter.
     let selection = Selection::new(Source::PreparedQuery, query, datacenter);
@@ -119,13 +131,15 @@ fn prepared_query(builder: &mut Builder<'_>, id: &str, upstream: &Value) -> Valu
         worst: agent_state::CheckStatus::Critical,
         ..Assignment::of(selection, builder.network(datacenter))
     };
-    match custom::resource(builder.view, settings, "envoy_cluster_json", Kind::Cluster) {
+    let read =
+        |text: &String| custom::resource(builder.view, "envoy_cluster_json", text, Kind::Cluster);
+    match settings.envoy_cluster_json.as_ref().and_then(read) {
         Some(custom) => builder.add_custom_cluster(custom, &cluster, settings, endpoints),
         None => builder.add_cluster(cluster, endpoints),
     }
 
     let stat_prefix = format!("upstream.{id}");
-    if !protocol.is_http() || settings.given(CUSTOM_LISTENER).is_some() {
+    if !protocol.is_http() || settings.envoy_listener_json.is_some() {
         return builder.tcp_proxy(&stat_prefix, &name, Value::Null);
     }
     let host = route::virtual_host(id, &["*"], vec![route::to_cluster(&name)]);

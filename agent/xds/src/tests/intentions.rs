@@ -21,7 +21,7 @@ fn matches(rule: &Value, id: &str, path: &str) -> bool {
         "authenticated" => Regex::new(inner["principal_name"]["safe_regex"].text("regex"))
             .unwrap()
             .is_match(id),
-        "url_path" => path.starts_with(inner["path"].given("prefix").unwrap()),
+        "url_path" => path.starts_with(inner["path"]["prefix"].as_str().unwrap()),
         other => panic!("{other}"),
     }
 }
@@ -33,9 +33,8 @@ fn allow(rules: &Value, source: &str, path: &str) -> bool {
     );
     let id = format!("spiffe://td.consul/ns/default/dc/dc2/svc/{source}");
     let any = |list: &[Value]| list.iter().any(|rule| matches(rule, &id, path));
-    rules
-        .pairs("policies")
-        .any(|(_, policy)| any(policy.list("principals")) && any(policy.list("permissions")))
+    let mut policies = rules["policies"].as_object().into_iter().flatten();
+    policies.any(|(_, policy)| any(policy.list("principals")) && any(policy.list("permissions")))
 }
 
 fn of_route(route: &Value) -> &Value {

@@ -47,11 +47,11 @@ fn plain_http_and_grpc_checks_run_through_the_proxy() {
     test.check(json!({"Name": "d", "ServiceID": "web", "TCP": "localhost:1", "Interval": "1s"}));
     test.check(json!({"Name": "e", "HTTP": "http://localhost/", "Interval": "1s"}));
     assert_eq!(test.exposed_ports(), [21500, 21501, 0, 0, 0]);
-    let wanted = json!([
-        {"ListenerPort": 21500, "Path": "/health", "LocalPathPort": 8080, "Protocol": "http", "ParsedFromCheck": true},
-        {"ListenerPort": 21501, "Path": "/grpc.health.v1.Health/Check", "LocalPathPort": 9090, "Protocol": "http2", "ParsedFromCheck": true},
-    ]);
-    assert_eq!(json!(test.table.exposed_checks("proxy")), wanted);
+    let wanted = [
+        agent_xds::ExposedPath::of_check(21500, "/health", 8080, "http"),
+        agent_xds::ExposedPath::of_check(21501, "/grpc.health.v1.Health/Check", 9090, "http2"),
+    ];
+    assert_eq!(test.table.exposed_checks("proxy"), wanted);
     assert!(test.table.exposed_checks("web").is_empty());
     assert_eq!(
         test.target("a").unwrap(),

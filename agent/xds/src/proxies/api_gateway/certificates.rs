@@ -4,28 +4,33 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::Listener;
 use crate::config::Builder;
 use crate::encode::Kind;
-use crate::fields::{Fields as _, extend};
+use crate::model::{ApiGateway, Certificate, Read as _, Sds, Tls};
 use crate::parts::Protocol;
 use crate::parts::tls::{self, OWN_CERTIFICATE};
-use agent_state::entries::binding::{self, Binding, FILE_CERTIFICATE, Listener};
+use agent_state::entries::binding::FILE_CERTIFICATE;
 
 /// Most host names that the CA puts into one certificate.
 const HOSTS_MAX: usize = 1024;
 
 /// The TLS of a listener.
-pub(super) struct Tls {
+pub(super) struct ListenerTls {
     /// Versions, cipher suites and `SDS`, with the gateway's as defaults.
-    settings: Value,
+    settings: Tls,
     /// Envoy chooses among them by the server name. There are none without TLS.
     secrets: Vec<Value>,
 }
 
-impl Tls {
+impl ListenerTls {
     /// Adds the certificates of a listener as secrets.
-    pub(super) fn of(builder: &mut Builder<'_>, gateway: &Value, listener: &Listener<'_>) -> Self {
-        let settings = settings(gateway, listener.settings);
+    pub(super) fn of(
+        builder: &mut Builder<'_>,
+        gateway: &ApiGateway,
+        listener: &Listener<'_>,
+    ) -> Self {
+        let settings = gateway.tls_of(listener.settings);
         builder.check_tls(&settings);
         let mut secrets = Vec::new();
         if shows_leaf(&settings, listener) {
@@ -38,7 +43,7 @@ impl Tls {
             }
         }
         if secrets.is_empty() {
-            secrets.extend(tls::external_secret(settings.field("SDS"), ""));
+            secrets.extend(tls::external_secret(&settings.sds, &settings.sds));
         }
         Self { settings, secrets }
     }
@@ -52,42 +57,35 @@ impl Tls {
     pub(super) fn socket_with(
         &self,
         builder: &Builder<'_>,
-        sds: &Value,
+        sds: &Sds,
         protocol: Protocol,
     ) -> Option<Value> {
-        let default = self.settings.field("SDS").given("ClusterName");
-        let Some(cluster) = sds.given("ClusterName").or(default) else {
+        if sds.cluster_name.is_none() && self.settings.sds.cluster_name.is_none() {
             builder.view.warn(format!(
                 "the routes with the certificate {:?} are not served: set TLS.SDS.ClusterName",
-                sds.text("CertResource")
+                sds.cert_resource.as_ref()?
             ));
             return None;
-        };
-        let secret = tls::external_secret(sds, cluster)?;
+        }
+        let secret = tls::external_secret(sds, &self.settings.sds)?;
         Some(tls::public_tls(&self.settings, &[secret], protocol))
     }
-}
-
-/// The `SDS` block of the services of a route, if they have a certificate of their own.
-pub(super) fn of_route(route: &Value) -> Option<&Value> {
-    let mut blocks = binding::services(route).map(|service| service.field("TLS").field("SDS"));
-    blocks.find(|sds| sds.given("CertResource").is_some())
 }
 
 /// The names that the gateway's own certificate needs for the listeners that show it to clients.
 pub(super) fn certified_hosts(
     builder: &Builder<'_>,
-    gateway: &Value,
-    binding: &Binding<'_>,
+    gateway: &ApiGateway,
+    listeners: &[Listener<'_>],
 ) -> Vec<String> {
     let mut hosts = BTreeSet::new();
-    let listeners = binding.listeners.iter();
-    for listener in listeners.filter(|one| shows_leaf(&settings(gateway, one.settings), one)) {
+    let listeners = listeners.iter();
+    for listener in listeners.filter(|one| shows_leaf(&gateway.tls_of(one.settings), one)) {
         for domain in &builder.agent.domains {
             hosts.insert(format!("*.api-gateway.{domain}"));
             hosts.insert(format!("*.api-gateway.{}.{domain}", builder.datacenter()));
         }
-        let named = listener.routes.iter().flat_map(|route| &route.hostnames);
+        let named = listener.routes.iter().flat_map(|(_, hostnames)| hostnames);
         hosts.extend(named.filter(|name| builder.can_certify(name)).cloned());
     }
     if hosts.len() > HOSTS_MAX {
@@ -98,42 +96,18 @@ pub(super) fn certified_hosts(
     hosts.into_iter().take(HOSTS_MAX).collect()
 }
 
-/// The `TLS` of a listener, in the form of the gateway's.
-pub(crate) fn settings(gateway: &Value, listener: &Value) -> Value {
-    let own = listener.field("TLS");
-    let parameters = json!({
-        "TLSMinVersion": own.given("MinVersion"),
-        "TLSMaxVersion": own.given("MaxVersion"),
-        "CipherSuites": Some(own.list("CipherSuites")).filter(|suites| !suites.is_empty()),
-    });
-    let sds = Some(own.field("SDS")).filter(|sds| sds.given("CertResource").is_some());
-    let mut settings = json!({"SDS": null});
-    extend(&mut settings, gateway.field("TLS").clone());
-    // As in Consul, a listener with parameters has TLS even without a certificate.
-    let mut values = parameters
-        .as_object()
-        .into_iter()
-        .flat_map(|all| all.values());
-    if values.any(|value| !value.is_null()) {
-        settings["Enabled"] = true.into();
-    }
-    extend(&mut settings, parameters);
-    extend(&mut settings, json!({"SDS": sds}));
-    settings
-}
-
 /// Whether a listener has TLS, but no other certificate than the one from the mesh's CA.
-fn shows_leaf(settings: &Value, listener: &Listener<'_>) -> bool {
-    settings.flag("Enabled")
-        && listener.certificates.as_ref().is_ok_and(Vec::is_empty)
-        && settings.field("SDS").given("CertResource").is_none()
+fn shows_leaf(settings: &Tls, listener: &Listener<'_>) -> bool {
+    settings.enabled
+        && listener.certificates.as_ref().is_some_and(Vec::is_empty)
+        && settings.sds.cert_resource.is_none()
 }
 
 /// Adds the secret of a certificate's entry, and returns its name.
 fn add_secret(builder: &mut Builder<'_>, kind: &'static str, name: &str) -> String {
-    let entry = builder.view.entry(kind, name);
+    let entry = Certificate::from_json(builder.view.stored(kind, name));
     let secret = format!("{kind}~{}", name.to_lowercase());
-    let (certificate, key) = (entry.text("Certificate"), entry.text("PrivateKey"));
+    let (certificate, key) = (&entry.certificate, &entry.private_key);
     if kind == FILE_CERTIFICATE {
         let files = json!({"certificate_chain": {"filename": certificate}, "private_key": {"filename": key}});
         builder.add(

@@ -4,32 +4,38 @@ use std::cmp::Reverse;
 
 use serde_json::{Value, json};
 
-use super::{Chains, needs_jwt};
-use crate::chain::Chain;
+use super::Chains;
 use crate::facts::View;
-use crate::fields::{Fields as _, extend};
-use crate::parts::route;
+use crate::fields::extend;
+use crate::model::{
+    Chain, Comparison, Condition, Filtering, GatewayRoute, Node, RoutedService, Rule,
+};
+use crate::parts::route::{self, SPLITS_TOTAL};
 
 /// What the weights of a rule's clusters add up to, apart from rounding.
 const WEIGHTS_TOTAL: f64 = 1e6;
-/// What the weights of a splitter add up to.
-const SPLITS_TOTAL: u32 = 10_000;
 
 /// The routes of a virtual host, from its entries, oldest first.
-pub(super) fn routes(view: &View<'_>, entries: &[&Value], chains: &Chains<'_>) -> Vec<Value> {
-    let mut routes = Vec::new();
+pub(super) fn routes(
+    view: &View<'_>,
+    entries: &[&GatewayRoute],
+    chains: &Chains<'_>,
+) -> Vec<Value> {
+    let (mut routes, all_requests) = (Vec::new(), [Condition::default()]);
     for entry in entries {
-        for rule in entry.list("Rules") {
-            let conditions = match rule.list("Matches") {
-                [] => std::slice::from_ref(&Value::Null),
+        for rule in &entry.rules {
+            let conditions = match rule.matches.as_slice() {
+                [] => &all_requests,
                 conditions => conditions,
             };
-            let mut filtered = rule.list("Services").iter().chain([rule]);
-            let denies = filtered.any(|one| needs_jwt(one.field("Filters")));
+            let of_services = rule.services.iter().map(|one| &one.filtering);
+            let denies = of_services
+                .chain([&rule.filtering])
+                .any(|one| one.filters.jwt.is_required());
             if denies {
                 view.warn(format!(
                     "JWT providers are not supported, so rules of the http-route {:?} that need a JWT deny: remove JWT from their Filters",
-                    entry.text("Name")
+                    entry.name
                 ));
             }
             for condition in conditions {
@@ -50,7 +56,7 @@ pub(super) fn routes(view: &View<'_>, entries: &[&Value], chains: &Chains<'_>) -
 /// The route that denies all requests.
 pub(super) fn deny_all() -> Value {
     let mut route = respond(403);
-    route["match"] = matcher(&Value::Null);
+    route["match"] = matcher(&Condition::default());
     route
 }
 
@@ -59,76 +65,69 @@ fn respond(status: u32) -> Value {
 }
 
 /// The order of the Gateway API; the greatest wins. It leaves the rank of regular expressions open.
-fn precedence(condition: &Value) -> (u8, usize, bool, usize, usize) {
-    let path = condition.field("Path");
-    let (rank, length) = match path.text("Match") {
+fn precedence(condition: &Condition) -> (u8, usize, bool, usize, usize) {
+    let (rank, length) = match condition.path.r#match.as_str() {
         "exact" => (2, 0),
         "regex" => (1, 0),
         _ => (0, prefix(condition).len()),
     };
-    let (headers, query) = (condition.list("Headers"), condition.list("Query"));
-    let has_method = condition.given("Method").is_some();
-    (rank, length, has_method, headers.len(), query.len())
+    let (headers, query) = (condition.headers.len(), condition.query.len());
+    (rank, length, condition.method.is_some(), headers, query)
 }
 
-fn prefix(condition: &Value) -> &str {
-    let path = condition.field("Path");
-    match path.text("Match") {
-        "prefix" => path.text("Value"),
+fn prefix(condition: &Condition) -> &str {
+    match condition.path.r#match.as_str() {
+        "prefix" => &condition.path.value,
         _ => "/",
     }
 }
 
-fn matcher(condition: &Value) -> Value {
-    let comparisons = |of: &str| -> Vec<Value> {
-        let one = |comparison: &Value| {
-            let (name, value) = (comparison.text("Name"), comparison.text("Value"));
-            match comparison.text("Match") {
-                "present" => json!({"name": name, "present_match": true}),
-                "regex" => {
-                    json!({"name": name, "string_match": {"safe_regex": route::regex(value)}})
-                }
-                how => json!({"name": name, "string_match": {how: value}}),
-            }
-        };
-        condition.list(of).iter().map(one).collect()
+fn matcher(condition: &Condition) -> Value {
+    let comparison = |Comparison {
+                          r#match,
+                          name,
+                          value,
+                      }: &Comparison| match r#match.as_str() {
+        "present" => json!({"name": name, "present_match": true}),
+        "regex" => json!({"name": name, "string_match": {"safe_regex": route::regex(value)}}),
+        how => json!({"name": name, "string_match": {how: value}}),
     };
-    let path = condition.field("Path");
-    let mut matcher = match path.text("Match") {
-        "exact" => json!({"path": path.text("Value")}),
-        "regex" => json!({"safe_regex": route::regex(path.text("Value"))}),
+    let path = &condition.path;
+    let mut matcher = match path.r#match.as_str() {
+        "exact" => json!({"path": path.value}),
+        "regex" => json!({"safe_regex": route::regex(&path.value)}),
         _ => json!({"prefix": prefix(condition)}),
     };
-    let mut headers = comparisons("Headers");
-    let method = condition.given("Method").map(str::to_uppercase);
-    headers.extend(method.map(|one| json!({"name": ":method", "string_match": {"exact": one}})));
-    let more = json!({"headers": headers, "query_parameters": comparisons("Query")});
-    extend(&mut matcher, more);
+    let method = condition.method.as_deref().map(str::to_uppercase);
+    let method = method.map(|one| json!({"name": ":method", "string_match": {"exact": one}}));
+    matcher["headers"] = condition
+        .headers
+        .iter()
+        .map(comparison)
+        .chain(method)
+        .collect();
+    matcher["query_parameters"] = condition.query.iter().map(comparison).collect();
     matcher
 }
 
 /// The route to the services of a rule; `None` if it has none, or the chain of one cannot be read.
-fn forward(rule: &Value, condition: &Value, chains: &Chains<'_>) -> Option<Value> {
-    let services = Some(rule.list("Services")).filter(|all| !all.is_empty())?;
-    let weight = |service: &Value| f64::from(service.positive("Weight").unwrap_or(1));
+fn forward(rule: &Rule, condition: &Condition, chains: &Chains<'_>) -> Option<Value> {
+    let services = Some(rule.services.as_slice()).filter(|all| !all.is_empty())?;
+    let weight = |service: &RoutedService| f64::from(service.weight.max(1));
     let total: f64 = services.iter().map(weight).sum();
     let (mut action, mut clusters) = (json!({}), Vec::new());
     // An action has one timeout and one hash policy: those of the first service that has them.
     for service in services.iter().rev() {
-        let mut own = chain_action(chains.get(service.text("Name"))?);
-        let fields = own.as_object_mut()?;
-        let splits = match fields.shift_remove("weighted_clusters") {
-            Some(weighted) => weighted.list("clusters").to_vec(),
-            None => vec![json!({"name": fields.shift_remove("cluster"), "weight": SPLITS_TOTAL})],
-        };
-        extend(&mut action, own);
-        for mut cluster in splits.into_iter().rev() {
-            let split = f64::from(cluster.number("weight")?) / f64::from(SPLITS_TOTAL);
+        let chain = chains.get(&*service.name)?;
+        let node = behind_router(chain);
+        route::set_resolver_options(&mut action, chain, node);
+        for mut cluster in route::weighted_clusters(chain, node).into_iter().rev() {
+            let split = cluster["weight"].as_f64()? / f64::from(SPLITS_TOTAL);
             let share = split * weight(service) / total;
             cluster["weight"] = ((share * WEIGHTS_TOTAL).ceil() as u32).into();
             // On the route, the filters of the rule would override those of the service.
-            change_headers(&mut cluster, rule);
-            change_headers(&mut cluster, service);
+            change_headers(&mut cluster, &rule.filtering);
+            change_headers(&mut cluster, &service.filtering);
             clusters.push(cluster);
         }
     }
@@ -136,30 +135,32 @@ fn forward(rule: &Value, condition: &Value, chains: &Chains<'_>) -> Option<Value
     action["weighted_clusters"] = json!({"clusters": clusters});
 
     // Envoy has these filters for a route, and not for each of its clusters.
-    let filter = |name: &str| match services {
-        [only] if only.field("Filters").field(name).is_object() => {
-            only.field("Filters").field(name)
-        }
-        _ => rule.field("Filters").field(name),
+    let all = &rule.filtering.filters;
+    let own = match services {
+        [only] => &only.filtering.filters,
+        _ => all,
     };
-    for name in ["RetryFilter", "TimeoutFilter"] {
-        extend(&mut action, route::timeouts_and_retries(filter(name)));
+    if let Some(retries) = own.retry_filter.as_ref().or(all.retry_filter.as_ref()) {
+        route::set_retries(&mut action, retries);
     }
-    if let Some(path) = filter("URLRewrite").given("Path") {
+    if let Some(timeouts) = own.timeout_filter.as_ref().or(all.timeout_filter.as_ref()) {
+        route::set_timeouts(&mut action, timeouts);
+    }
+    let url = own.url_rewrite.as_ref().or(all.url_rewrite.as_ref());
+    if let Some(path) = url.and_then(|url| url.path.as_ref()) {
         extend(&mut action, rewrite(condition, path));
     }
     Some(json!({"route": action}))
 }
 
-/// The action that leads into a chain. As in Consul, the rule takes the place of the service's router.
-fn chain_action(chain: &Chain) -> Value {
-    let default_route = chain.start().list("Routes").last();
-    let node = default_route.map_or(chain.start(), |route| chain.next(route));
-    route::action(chain, node)
+/// The splitter or resolver that gets the requests which no route of a chain's router matches.
+fn behind_router(chain: &Chain) -> &Node {
+    let default_route = chain.start().routes.last();
+    default_route.map_or(chain.start(), |route| chain.node(&route.next_node))
 }
 
 /// Replaces what a condition has matched of the path.
-fn rewrite(condition: &Value, path: &str) -> Value {
+fn rewrite(condition: &Condition, path: &str) -> Value {
     let prefix = prefix(condition);
     if prefix.ends_with('/') || !path.ends_with('/') {
         return json!({"prefix_rewrite": path});
@@ -170,10 +171,11 @@ fn rewrite(condition: &Value, path: &str) -> Value {
 }
 
 /// Applies the header filters of a rule or a service.
-fn change_headers(target: &mut Value, of: &Value) {
-    for (direction, filters) in [("request", "Filters"), ("response", "ResponseFilters")] {
-        for changes in of.field(filters).list("Headers") {
-            route::add_header_changes(target, direction, changes);
-        }
+fn change_headers(target: &mut Value, of: &Filtering) {
+    for changes in &of.filters.headers {
+        route::add_header_changes(target, "request", changes);
+    }
+    for changes in &of.response_filters.headers {
+        route::add_header_changes(target, "response", changes);
     }
 }

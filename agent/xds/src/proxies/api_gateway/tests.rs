@@ -74,7 +74,7 @@ fn weights_multiply_with_those_of_splitters_and_the_lowest_limit_applies() {
         .list("clusters")
         .iter();
     let weights: Vec<_> = clusters
-        .map(|one| (&one.text("name")[..3], one.number("weight").unwrap()))
+        .map(|one| (&one.text("name")[..3], one["weight"].as_u64().unwrap()))
         .collect();
     assert_eq!(
         weights,
@@ -148,11 +148,11 @@ fn a_route_with_its_own_certificate_is_served_only_with_it() {
 
 #[test]
 fn what_cannot_be_enforced_denies() {
-    let statuses = |world: &World| -> Vec<Option<u32>> {
+    let statuses = |world: &World| -> Vec<Option<u64>> {
         let served = serve(world);
         routes(&served)
             .iter()
-            .map(|route| route["direct_response"].number("status"))
+            .map(|route| route["direct_response"]["status"].as_u64())
             .collect()
     };
     let jwt = json!({"JWT": {"Providers": [{"Name": "p"}]}});
