@@ -1,9 +1,11 @@
 //! Intentions, as clients with the certificates of several services meet them.
 
-use serde_json::{Value, json};
-use tests::{Api, Client, Instance, Mesh, eventually};
+use std::io::Read as _;
 
-use crate::common::{client_as, echo, unless_consul, upstreams, wait_until};
+use serde_json::{Value, json};
+use tests::{Api, Client, DEADLINE, Instance, Mesh, eventually};
+
+use crate::common::{client_as, echo, hanging_request, unless_consul, upstreams, wait_until};
 
 fn allow(name: &str) -> Value {
     json!({"Name": name, "Action": "allow"})
@@ -135,13 +137,42 @@ fn a_new_intention_applies_to_an_open_connection() {
     }
     let mut mesh = Mesh::new();
     let (agent, _api, web) = http_service(&mut mesh);
-    let mut open = web.connect().expect("a connection");
-    assert_eq!(open.outcome("/"), "api");
-    for (source, outcome) in [(deny("web"), "403"), (allow("web"), "api")] {
+    for (source, before, outcome) in [(deny("web"), "api", "403"), (allow("web"), "403", "api")] {
+        // Envoy may close a connection that drains after any response.
+        let mut open = web.connect().expect("a connection");
+        assert_eq!(open.outcome("/"), before);
         agent.intentions("api", json!([source]));
         web.wait_for("/", outcome);
         assert_eq!(open.outcome("/"), outcome);
     }
+}
+
+#[test]
+fn a_denial_ends_an_open_stream_after_the_drain_time() {
+    let mut mesh = Mesh::new();
+    let agent = mesh.start_server();
+    agent.protocol("api", "http");
+    // Nothing else may end the stream.
+    let unlimited = json!({"Proxy": {"Config": {"local_request_timeout_ms": 0}}});
+    let (ip, backend) = mesh.register(&agent, "api", "api", unlimited);
+    let _api = mesh.envoy(
+        &agent,
+        ip,
+        &["-sidecar-for", "api", "--", "--drain-time-s", "1"],
+    );
+    let mut sidecar = upstreams(&["api"]);
+    sidecar["Proxy"]["Upstreams"][0]["Config"] = json!({"protocol": "tcp"});
+    let web = mesh.instance(&agent, "web", "web", sidecar);
+    web.port(9000).wait_for("/", "api");
+
+    let mut stream = hanging_request((web.ip, 9000).into(), &backend);
+    agent.intentions("api", json!([deny("web")]));
+    stream.set_read_timeout(Some(DEADLINE)).expect("a socket");
+    let end = stream.read(&mut [0]).map_err(|error| error.kind());
+    assert!(
+        matches!(end, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)),
+        "{end:?}"
+    );
 }
 
 #[test]

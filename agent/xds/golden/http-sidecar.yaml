@@ -386,6 +386,7 @@ filter_chains:
         random_sampling: {}
       upgrade_configs:
       - upgrade_type: websocket
+  name: public_listener~76010a4dd3de7c29ba6efe9cc3fe8d24
   transport_socket:
     name: tls
     typed_config:

@@ -156,6 +156,7 @@ filter_chains:
         random_sampling: {}
       upgrade_configs:
       - upgrade_type: websocket
+  name: billing.default.dc1.internal.td.consul~76010a4dd3de7c29ba6efe9cc3fe8d24
   transport_socket:
     name: tls
     typed_config:

@@ -196,6 +196,11 @@ impl Encoder {
     }
 }
 
+/// A name for a filter chain that changes with `content`. Envoy then drains the connections of the old chain.
+pub(crate) fn chain_name(prefix: &str, content: &Value) -> String {
+    format!("{prefix}~{:032x}", hash(content.to_string().as_bytes()))
+}
+
 /// Nobody can make two resources with the same hash, which would give one proxy the resource of another.
 fn hash(content: &[u8]) -> u128 {
     let digest = Sha256::digest(content);

@@ -6,7 +6,7 @@ use super::listener::http_filter;
 use super::rbac::{Intentions, Layer};
 use super::{Protocol, extension, typed};
 use crate::config::Builder;
-use crate::encode::Kind;
+use crate::encode::{Kind, chain_name};
 use crate::fields::{Fields as _, extend};
 
 const HTTP_RBAC: &str = "envoy.filters.http.rbac";
@@ -29,14 +29,16 @@ impl Builder<'_> {
     /// The filter chain of a service. For HTTP it adds the route configuration.
     pub(crate) fn inbound_chain(&mut self, inbound: Inbound<'_>) -> Value {
         let tls = self.incoming_tls(inbound.certificate, inbound.protocol);
-        let filters = match inbound.protocol.is_http() {
-            true => vec![self.inbound_http(inbound)],
-            false => vec![
+        if !inbound.protocol.is_http() {
+            let filters = [
                 self.connection_filter(inbound.intentions),
                 self.tcp_proxy(inbound.stat_prefix, inbound.cluster, inbound.options),
-            ],
-        };
-        json!({"filters": filters, "transport_socket": tls})
+            ];
+            return json!({"filters": filters, "transport_socket": tls});
+        }
+        // A WebSocket or gRPC stream is checked only once, so new rules must drain its connection.
+        let name = chain_name(inbound.routes, &inbound.intentions.rules(Layer::Requests));
+        json!({"name": name, "filters": [self.inbound_http(inbound)], "transport_socket": tls})
     }
 
     /// Adds a listener with such chains. A faulty log format or tracer must not keep new intentions from it.
@@ -91,7 +93,7 @@ impl Builder<'_> {
     }
 
     /// The intentions are in the route configuration, and override the filter's rules, which allow nothing. So a change
-    /// applies to the next request of open connections, and drains none of them.
+    /// applies to the next request of open connections.
     fn inbound_http(&mut self, inbound: Inbound<'_>) -> Value {
         let mut action = json!({"cluster": inbound.cluster});
         extend(&mut action, inbound.options);

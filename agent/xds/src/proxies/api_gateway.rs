@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::config::Builder;
-use crate::encode::Kind;
+use crate::encode::{Kind, chain_name};
 use crate::facts::Need;
-use crate::fields::extend;
+use crate::fields::{Fields as _, extend};
 use crate::model::{
     ApiGateway, ApiListener, Chain, GatewayRoute, Limits, Read as _, Upstream, UpstreamSettings,
 };
@@ -205,6 +205,7 @@ impl Served<'_> {
                     others.push(host);
                 }
                 Some(tls) => chains.push(json!({
+                    "name": name_by_denials(std::slice::from_ref(&host)),
                     "filter_chain_match": {"server_names": [name]},
                     "filters": [self.http_filter(builder, &format!("{}_{name}", self.port), vec![host])],
                     "transport_socket": tls,
@@ -212,8 +213,10 @@ impl Served<'_> {
             }
         }
         if !others.is_empty() {
+            let name = name_by_denials(&others);
             let filter = self.http_filter(builder, &self.port.to_string(), others);
-            chains.push(json!({"filters": [filter], "transport_socket": default_tls}));
+            chains
+                .push(json!({"name": name, "filters": [filter], "transport_socket": default_tls}));
         }
         chains
     }
@@ -231,4 +234,14 @@ impl Served<'_> {
         extend(manager, json!({"max_request_headers_kb": size}));
         filter
     }
+}
+
+/// The name of a filter chain with these virtual hosts. It changes with their denials, which so reach open streams, too.
+fn name_by_denials(hosts: &[Value]) -> Option<String> {
+    let denials = hosts.iter().flat_map(|host| {
+        let denying = host.list("routes").iter().filter(|one| rules::denies(one));
+        denying.map(|route| json!([host["name"], route["match"]]))
+    });
+    let denials: Vec<Value> = denials.collect();
+    (!denials.is_empty()).then(|| chain_name("denials", &denials.into()))
 }

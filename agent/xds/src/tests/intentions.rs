@@ -216,18 +216,24 @@ fn the_fallback_for_rejected_permissions_denies_only_their_source() {
 }
 
 #[test]
-fn an_http_intention_changes_no_listener() {
+fn an_http_intention_changes_the_routes_and_drains_only_the_chain_of_its_service() {
     let mut world = World::default();
-    let before = api(world.http());
-    let after = api(world.entry(to_api(json!([{"Name": "web", "Action": "deny"}]))));
-    let changed = after
-        .resources
-        .iter()
-        .filter(|(key, new)| before.resources[key] != **new);
-    assert_eq!(
-        changed.map(|((kind, _), _)| *kind).collect::<Vec<_>>(),
-        [Kind::Route]
+    let services = json!([{"Name": "api"}, {"Name": "db"}]);
+    world
+        .http()
+        .entry(json!({"Kind": "terminating-gateway", "Name": "exit", "Services": services}));
+    let exit = super::gateway("terminating-gateway", "exit", json!({}));
+    let before = world.serve(&exit);
+    let after = world
+        .entry(to_api(json!([{"Name": "web", "Action": "deny"}])))
+        .serve(&exit);
+    assert_ne!(
+        before.get(Kind::Route, "api"),
+        after.get(Kind::Route, "api")
     );
+    let [before, after] =
+        [&before, &after].map(|one| one.get(Kind::Listener, "").list("filter_chains"));
+    assert_eq!([0, 1].map(|at| before[at] == after[at]), [false, true]);
 }
 
 #[test]

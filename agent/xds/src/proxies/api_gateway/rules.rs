@@ -60,6 +60,11 @@ pub(super) fn deny_all() -> Value {
     route
 }
 
+/// Whether a route denies its requests.
+pub(super) fn denies(route: &Value) -> bool {
+    route["direct_response"]["status"] == 403
+}
+
 fn respond(status: u32) -> Value {
     json!({"direct_response": {"status": status}})
 }

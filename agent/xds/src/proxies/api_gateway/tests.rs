@@ -195,3 +195,21 @@ fn the_certificate_from_the_ca_has_a_limited_number_of_names() {
     assert_eq!(leaf.text("inline_string").matches(", ").count() + 1, 1024);
     served.assert_warns("use wildcards");
 }
+
+#[test]
+fn only_a_new_denial_drains_the_listener() {
+    let listener = |rules: Value| {
+        serve(&world(json!({}), rules))
+            .get(Kind::Listener, "")
+            .clone()
+    };
+    assert_eq!(
+        listener(to_web()),
+        listener(json!([{"Services": [{"Name": "api"}]}]))
+    );
+    let jwt = json!({"JWT": {"Providers": [{"Name": "p"}]}});
+    assert_ne!(
+        listener(to_web()),
+        listener(json!([{"Filters": jwt, "Services": [{"Name": "web"}]}]))
+    );
+}
