@@ -77,6 +77,32 @@ impl Builder<'_> {
         manager["http_filters"] = filters.collect();
     }
 
+    /// Replaces the inline routes of a user's connection manager by a route configuration with this name and the intentions,
+    /// so that a change applies to open connections. An RBAC filter of the user would get these rules instead of its own.
+    pub(crate) fn move_routes(
+        &mut self,
+        manager: &mut Value,
+        name: &str,
+        intentions: &Intentions<'_>,
+    ) {
+        let has_rbac = (manager.list("http_filters").iter()).any(|one| one["name"] == HTTP_RBAC);
+        if has_rbac || !manager["route_config"].is_object() {
+            return;
+        }
+        let own = manager["route_config"].take();
+        let [routes, fallback] = [Layer::Requests, Layer::Connections].map(|layer| {
+            let mut routes = own.clone();
+            routes["name"] = name.into();
+            routes["typed_per_filter_config"][HTTP_RBAC] = rules_of_routes(intentions, layer);
+            routes
+        });
+        self.add_with_intentions(Kind::Route, routes, fallback);
+        if let Value::Object(fields) = manager {
+            fields.shift_remove("route_config");
+        }
+        manager["rds"] = json!({"route_config_name": name, "config_source": self.source()});
+    }
+
     /// Makes a connection manager normalise each request as the `mesh` entry says.
     pub(crate) fn normalize_requests(&self, manager: &mut Value) {
         let settings = &self.mesh.http.incoming.request_normalization;
@@ -98,12 +124,11 @@ impl Builder<'_> {
         let mut action = json!({"cluster": inbound.cluster});
         extend(&mut action, inbound.options);
         let routes = |layer: Layer| {
-            let rbac = json!({"rbac": {"rules": inbound.intentions.rules(layer)}});
             let host = json!({
                 "name": inbound.routes,
                 "domains": ["*"],
                 "routes": [{"match": {"prefix": "/"}, "route": action}],
-                "typed_per_filter_config": {HTTP_RBAC: typed("filters.http.rbac.v3.RBACPerRoute", rbac)},
+                "typed_per_filter_config": {HTTP_RBAC: rules_of_routes(inbound.intentions, layer)},
             });
             self.route_config(inbound.routes, vec![host])
         };
@@ -122,6 +147,12 @@ impl Builder<'_> {
         }
         filter
     }
+}
+
+/// Overrides the rules of the RBAC filter.
+fn rules_of_routes(intentions: &Intentions<'_>, layer: Layer) -> Value {
+    let rbac = json!({"rbac": {"rules": intentions.rules(layer)}});
+    typed("filters.http.rbac.v3.RBACPerRoute", rbac)
 }
 
 fn remove_telemetry(value: &mut Value) {

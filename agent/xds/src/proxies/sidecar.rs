@@ -146,7 +146,7 @@ fn add_custom_public_listener(
     let Some(custom) = custom::resource(builder.view, key, text, Kind::Listener) else {
         return;
     };
-    let guard = |chain: &mut Value, layer: Layer| {
+    let mut guard = |chain: &mut Value, id: &str, layer: Layer| {
         chain["transport_socket"] = builder.incoming_tls(OWN_CERTIFICATE, protocol);
         let mut filters = chain["filters"].as_array_mut().into_iter().flatten();
         // With filters of its own for upgrades, a connection manager would bypass the one that is added here.
@@ -159,7 +159,9 @@ fn add_custom_public_listener(
         });
         match manager.filter(|_| protocol.is_http()) {
             Some(manager) => {
-                builder.guard_requests(&mut manager["typed_config"], intentions.rules(layer))
+                let manager = &mut manager["typed_config"];
+                builder.move_routes(manager, &format!("{PUBLIC_LISTENER}~{id}"), intentions);
+                builder.guard_requests(manager, intentions.rules(layer));
             }
             None => prepend_filter(chain, builder.connection_filter(intentions)),
         }
@@ -170,9 +172,11 @@ fn add_custom_public_listener(
             .as_array_mut()
             .into_iter()
             .flatten();
-        chains.for_each(|chain| guard(chain, layer));
+        for (at, chain) in chains.enumerate() {
+            guard(chain, &at.to_string(), layer);
+        }
         if let Some(chain) = listener.get_mut("default_filter_chain") {
-            guard(chain, layer);
+            guard(chain, "default", layer);
         }
         listener
     });

@@ -53,6 +53,26 @@ fn each_chain_of_a_custom_public_listener_gets_tls_and_intentions() {
 }
 
 #[test]
+fn the_inline_routes_of_a_custom_public_listener_carry_the_intentions() {
+    let routes = json!({"virtualHosts": [{"name": "own", "domains": ["*"]}]});
+    let served = with_public_listener("http", json!({"routeConfig": routes}));
+    let manager =
+        &served.get(Kind::Listener, "own")["default_filter_chain"]["filters"][0]["typed_config"];
+    let config = served.get(Kind::Route, manager["rds"].text("route_config_name"));
+    assert_eq!(config["virtual_hosts"][0]["name"], "own");
+    let rules = &config["typed_per_filter_config"]["envoy.filters.http.rbac"]["rbac"]["rules"];
+    assert!(rules["policies"].is_object(), "{config}");
+
+    // They would replace the rules of the user's own filter.
+    let own = json!({"routeConfig": routes, "httpFilters": [{"name": "envoy.filters.http.rbac"}]});
+    assert!(
+        with_public_listener("http", own)
+            .names(Kind::Route)
+            .is_empty()
+    );
+}
+
+#[test]
 fn extensions_without_a_descriptor_are_passed_as_json() {
     let served = with_public_listener("http", Value::Null);
     let manager =
