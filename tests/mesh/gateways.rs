@@ -6,6 +6,45 @@ use tests::{Backend, Client, Mesh, SdsServer};
 use crate::common::{echo, self_signed, unless_consul, upstreams, wait_until};
 
 #[test]
+fn the_mistakes_of_one_service_harm_no_other_of_an_ingress_listener() {
+    if !unless_consul("lets Envoy reject the routes of all services") {
+        return;
+    }
+    let mut mesh = Mesh::new();
+    let agent = mesh.start_server();
+    agent
+        .entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}));
+    let _api = mesh.instance(&agent, "api", "api", json!({}));
+    let set = |headers: Value| json!({"Destination": {"RequestHeaders": {"Set": headers}}});
+    let router = |name: &str, routes: Value| json!({"Kind": "service-router", "Name": name, "Routes": routes});
+    agent.entry(router(
+        "api",
+        json!([set(json!({"x-path": "%REQ(:PATH)%"}))]),
+    ));
+    let mistakes = json!([
+        {"Match": {"HTTP": {"PathRegex": "*.json"}}},
+        set(json!({"x-share": "50%", "Host": "files", "x-typo": "%TYPO%"})),
+    ]);
+    let written = agent.try_call("PUT", "config", &router("files", mistakes));
+    assert!(
+        written
+            .expect("accepted")
+            .header("x-consul-config-warning")
+            .is_some()
+    );
+    let listener =
+        json!({"Port": 7000, "Protocol": "http", "Services": [{"Name": "api"}, {"Name": "files"}]});
+    agent.entry(json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]}));
+
+    let (ip, mut gateway) = mesh.gateway(&agent, "ingress", "edge");
+    // Only Envoy knows the names of its variables.
+    gateway.allow_rejections();
+    let api = Client::to((ip, 7000).into()).host("api.ingress.consul");
+    api.wait_for("/", "api");
+    assert_eq!(echo(&api, "/a")["headers"]["x-path"], "/a");
+}
+
+#[test]
 fn an_ingress_gateway_serves_tcp_http_and_tls() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();

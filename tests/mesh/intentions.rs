@@ -217,8 +217,8 @@ fn a_permission_that_envoy_rejects_denies() {
     let (agent, mut api, web) = http_service(&mut mesh);
     api.envoy.allow_rejections();
     web.wait_for("/", "api");
-    // RE2 repeats at most 1,000 times.
-    let invalid = json!({"Action": "deny", "HTTP": {"PathRegex": "/a{1001}"}});
+    // Only Envoy knows the names of Unicode classes.
+    let invalid = json!({"Action": "deny", "HTTP": {"PathRegex": r"/\p{Typo}"}});
     agent.intentions("api", json!([{"Name": "web", "Permissions": [invalid]}]));
     web.wait_for("/", "403");
     assert_eq!(client_as(&agent, "batch", &api).outcome("/"), "api");

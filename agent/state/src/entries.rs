@@ -8,6 +8,7 @@ pub mod binding;
 pub mod central_config;
 pub mod chain;
 pub mod consistency;
+pub mod envoy_syntax;
 pub mod gateways;
 pub mod intentions;
 mod kinds;

@@ -187,6 +187,16 @@ impl<'a> Builder<'a> {
         self.add_draft(kind, draft);
     }
 
+    /// Adds a resource with what to send if Envoy rejects it.
+    pub(crate) fn add_with_fallback(&mut self, kind: Kind, json: Value, fallback: Value) {
+        let draft = Draft {
+            fallback: (fallback != json).then_some(fallback),
+            json,
+            has_intentions: false,
+        };
+        self.add_draft(kind, draft);
+    }
+
     /// Adds a resource that enforces intentions, with what to send if Envoy rejects it.
     pub(crate) fn add_with_intentions(&mut self, kind: Kind, json: Value, fallback: Value) {
         let draft = Draft {

@@ -12,7 +12,7 @@ mod read;
 mod routing;
 
 pub use chain::Chain;
-pub(crate) use chain::{Node, Target};
+pub(crate) use chain::{Node, RouteStep, Target};
 pub(crate) use gateways::*;
 pub use intentions::ServiceIntentions;
 pub(crate) use intentions::{Action, Jwt, Permission, Source};

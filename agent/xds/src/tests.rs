@@ -4,6 +4,7 @@ mod endpoints;
 mod fields;
 pub(crate) mod golden;
 mod intentions;
+mod mistakes;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,13 +4,16 @@ use serde_json::Value;
 
 use crate::model::{
     ApiGateway, Entry as _, GatewayRoute, IngressGateway, Mesh, ProxyDefaults, Read as _,
+    ServiceDefaults, ServiceIntentions, ServiceResolver, ServiceRouter, ServiceSplitter,
     TerminatingGateway, Tls,
 };
-use crate::parts::tls;
+use crate::parts::{listener, mistakes, tls};
 use crate::proxies::{ingress, terminating};
 use agent_state::entries::binding::HTTP_ROUTE;
 use agent_state::entries::central_config::is_empty;
+use agent_state::entries::envoy_syntax::is_one_line;
 use agent_state::entries::gateways::API;
+use agent_state::entries::intentions;
 
 const NO_PEERING: &str = "has no effect, because cluster peering is not supported";
 const PEER_TARGET: &str = "leads to no instances, because cluster peering is not supported";
@@ -65,6 +68,16 @@ pub fn entry_warnings(entry: &Value) -> Vec<String> {
         TerminatingGateway::KIND => of_terminating(&TerminatingGateway::from_json(entry)),
         API => of_api_gateway(&ApiGateway::from_json(entry)),
         HTTP_ROUTE => of_http_route(&GatewayRoute::from_json(entry)),
+        ProxyDefaults::KIND => of_proxy_defaults(&ProxyDefaults::from_json(entry)),
+        ServiceDefaults::KIND => of_service_defaults(&ServiceDefaults::from_json(entry)),
+        ServiceRouter::KIND => mistakes::of_routes(ServiceRouter::from_json(entry).routes.iter()),
+        ServiceSplitter::KIND => {
+            mistakes::of_splits(ServiceSplitter::from_json(entry).splits.iter())
+        }
+        ServiceResolver::KIND => {
+            mistakes::of_balancer(&ServiceResolver::from_json(entry).load_balancer)
+        }
+        intentions::KIND => of_intentions(&ServiceIntentions::from_json(entry)),
         _ => Vec::new(),
     });
     warnings
@@ -93,6 +106,38 @@ pub(crate) fn unsupported(entry: &Value) -> Vec<String> {
     warnings
 }
 
+fn of_proxy_defaults(ProxyDefaults { access_logs, .. }: &ProxyDefaults) -> Vec<String> {
+    let is_object =
+        |text: &String| serde_json::from_str(text).is_ok_and(|json: Value| json.is_object());
+    let has_no_fields = access_logs.enabled && !access_logs.json_format.iter().all(is_object);
+    let warning =
+        mistakes::in_logs(access_logs).or(has_no_fields.then_some(listener::NO_LOG_FIELDS));
+    warning.into_iter().map(str::to_owned).collect()
+}
+
+fn of_service_defaults(defaults: &ServiceDefaults) -> Vec<String> {
+    let addresses = defaults.destination.iter().flat_map(|one| &one.addresses);
+    let invalid = addresses
+        .enumerate()
+        .filter(|(_, one)| !mistakes::is_address(one));
+    let warning = |(at, _)| {
+        format!("Destination.Addresses[{at}] is left out: use an IP address or a whole host name")
+    };
+    invalid.map(warning).collect()
+}
+
+fn of_intentions(entry: &ServiceIntentions) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (at, source) in entry.sources.iter().enumerate() {
+        for (number, permission) in source.permissions.iter().enumerate() {
+            warnings.extend(mistakes::in_match(&permission.http).map(|why| {
+                format!("Sources[{at}].Permissions[{number}] denies all requests of its source, because {why}")
+            }));
+        }
+    }
+    warnings
+}
+
 fn of_mesh(mesh: &Mesh) -> Vec<String> {
     let both = [
         ("Incoming", &mesh.tls.incoming),
@@ -111,6 +156,15 @@ fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
         warnings.extend(of_listener_tls(at, &settings, has_certificate));
         if !ingress::has_complete_sds(&settings, listener) {
             warnings.push(format!("Listeners[{at}] {}", ingress::INCOMPLETE_SDS));
+        }
+        for (number, service) in listener.services.iter().enumerate() {
+            let place = format!("Listeners[{at}].Services[{number}]");
+            warnings.extend(mistakes::of_headers(&place, &service.headers));
+            if !service.hosts.iter().all(|host| is_one_line(host)) {
+                warnings.push(format!(
+                    "{place}.Hosts has a name with a line break, which is left out"
+                ));
+            }
         }
     }
     warnings

@@ -7,6 +7,14 @@ use super::Entry;
 use super::read::{Flat, Pairs, records};
 
 records! {
+    pub(crate) struct ServiceRouter {
+        routes: Vec<Route>,
+    }
+
+    pub(crate) struct ServiceSplitter {
+        splits: Vec<Headers>,
+    }
+
     /// A route of a `service-router`.
     pub(crate) struct Route {
         r#match: RouteMatch,
@@ -113,6 +121,14 @@ records! {
         ttl: Option<Duration>,
         path: String,
     }
+}
+
+impl Entry for ServiceRouter {
+    const KIND: &'static str = "service-router";
+}
+
+impl Entry for ServiceSplitter {
+    const KIND: &'static str = "service-splitter";
 }
 
 impl Entry for ServiceResolver {

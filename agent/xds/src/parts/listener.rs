@@ -5,11 +5,14 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::{Protocol, custom, extension, socket_address};
+use super::{Protocol, custom, extension, mistakes, socket_address};
 use crate::config::Builder;
 use crate::fields::extend;
 
 pub(crate) const CONNECTION_MANAGER: &str = "envoy.filters.network.http_connection_manager";
+
+pub(crate) const NO_LOG_FIELDS: &str =
+    "AccessLogs.JSONFormat is not a JSON object: the default format is used";
 
 /// The fields of an access log without a format of its own, and Envoy's operator for each where that has another name.
 const LOG_FIELDS: [(&str, &str); 24] = [
@@ -174,6 +177,10 @@ impl<'a> Builder<'a> {
         if !logs.enabled {
             return None;
         }
+        if let Some(warning) = mistakes::in_logs(logs) {
+            self.view.warn(warning);
+            return None;
+        }
         let format = match (logs.json_format.as_deref(), &logs.text_format) {
             (None, Some(text)) => {
                 let line = format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
@@ -195,9 +202,7 @@ impl<'a> Builder<'a> {
     fn log_fields(&self, format: Option<&str>) -> Value {
         match format.map(serde_json::from_str::<Value>) {
             Some(Ok(fields)) if fields.is_object() => return fields,
-            Some(_) => self
-                .view
-                .warn("AccessLogs.JSONFormat is not a JSON object: the default format is used"),
+            Some(_) => self.view.warn(NO_LOG_FIELDS),
             None => {}
         }
         let fields = LOG_FIELDS.iter().map(|(name, operator)| match *operator {

@@ -5,6 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::mistakes;
 use super::route::{header_matchers, regex};
 use crate::config::Builder;
 use crate::facts::Need;
@@ -112,6 +113,15 @@ impl<'a> Builder<'a> {
         if permissions.len() > PERMISSIONS_MAX {
             self.view.warn(format!(
                 "the intention from {from:?} to {to:?} has more than {PERMISSIONS_MAX} permissions, so it denies all requests: combine them with PathRegex"
+            ));
+            return Access::Deny;
+        }
+        if let Some(why) = permissions
+            .iter()
+            .find_map(|one| mistakes::in_match(&one.http))
+        {
+            self.view.warn(format!(
+                "the intention from {from:?} to {to:?} denies all requests, because {why}"
             ));
             return Access::Deny;
         }

@@ -2,12 +2,18 @@
 
 use serde_json::{Value, json};
 
+use super::mistakes;
 use crate::config::Builder;
 use crate::fields::{extend, seconds};
 use crate::model::{
-    Chain, HashPolicy, HeaderChanges, Headers, HttpMatch, LoadBalancer, Node, Retries, Timeouts,
-    ValueMatch,
+    Chain, HashPolicy, HeaderChanges, Headers, HttpMatch, LoadBalancer, Node, Retries, RouteStep,
+    Timeouts, ValueMatch,
 };
+use agent_state::entries::envoy_syntax::check_header_change;
+
+/// Envoy's actions for `Add` and `Set`.
+const ADD: &str = "APPEND_IF_EXISTS_OR_ADD";
+pub(super) const SET: &str = "OVERWRITE_IF_EXISTS_OR_ADD";
 
 /// What the weights of a splitter add up to.
 pub(crate) const SPLITS_TOTAL: u32 = 10_000;
@@ -19,6 +25,13 @@ impl Builder<'_> {
         let mut config = json!({"name": name, "validate_clusters": validates});
         config["virtual_hosts"] = hosts.into();
         config
+    }
+
+    /// Adds a route configuration of several services. A mistake of one must not leave the others without routes.
+    pub(crate) fn add_shared_routes(&mut self, config: Value) {
+        let mut fallback = config.clone();
+        mistakes::remove_doubtful(&mut fallback);
+        self.add_with_fallback(crate::encode::Kind::Route, config, fallback);
     }
 }
 
@@ -41,7 +54,7 @@ pub(crate) fn of_chain(chain: &Chain) -> Vec<Value> {
     if start.routes.is_empty() {
         return vec![json!({"match": {"prefix": "/"}, "route": action(chain, start)})];
     }
-    let routes = start.routes.iter().map(|step| {
+    let routes = valid_routes(chain).map(|step| {
         let destination = &step.definition.destination;
         let mut action = action(chain, chain.node(&step.next_node));
         set_timeouts(&mut action, &destination.timeouts);
@@ -55,6 +68,12 @@ pub(crate) fn of_chain(chain: &Chain) -> Vec<Value> {
         route
     });
     routes.collect()
+}
+
+/// The routes of a chain's router that Envoy accepts.
+pub(crate) fn valid_routes(chain: &Chain) -> impl Iterator<Item = &RouteStep> {
+    let routes = chain.start().routes.iter();
+    routes.filter(|step| mistakes::in_route(&step.definition).is_none())
 }
 
 /// The action of a route that leads to a splitter or resolver node.
@@ -136,6 +155,7 @@ pub(crate) fn hash_policies(balancer: &LoadBalancer) -> Option<Vec<Value>> {
         hash
     };
     let policies = balancer.hash_policies.iter();
+    let policies = policies.filter(|one| !mistakes::lacks_name(one));
     balancer
         .is_hashing()
         .then(|| policies.map(policy).collect())
@@ -149,22 +169,32 @@ pub(crate) fn change_headers(target: &mut Value, headers: &Headers) {
 
 /// Adds `Add`, `Set` and `Remove` to the changes of the `request` or `response`.
 pub(crate) fn add_header_changes(target: &mut Value, of: &str, changes: &HeaderChanges) {
-    let mut append = |field: String, item: Value| match &mut target[field] {
-        Value::Array(items) => items.push(item),
-        none => *none = json!([item]),
-    };
-    let actions = [
-        (&changes.add, "APPEND_IF_EXISTS_OR_ADD"),
-        (&changes.set, "OVERWRITE_IF_EXISTS_OR_ADD"),
-    ];
-    for (headers, action) in actions {
+    let mut removed: Vec<&String> = changes.remove.iter().collect();
+    for (headers, action) in [(&changes.add, ADD), (&changes.set, SET)] {
         for (key, value) in headers {
-            let header = json!({"header": {"key": key, "value": value}, "append_action": action});
-            append(format!("{of}_headers_to_add"), header);
+            if check_header_change(key, value).is_ok() {
+                let header =
+                    json!({"header": {"key": key, "value": value}, "append_action": action});
+                append(target, &format!("{of}_headers_to_add"), header);
+            } else if action == SET {
+                // The receiver must not take the sender's value for the proxy's.
+                removed.push(key);
+            }
         }
     }
-    for key in &changes.remove {
-        append(format!("{of}_headers_to_remove"), json!(key));
+    for key in removed
+        .iter()
+        .filter(|key| check_header_change(key, "").is_ok())
+    {
+        append(target, &format!("{of}_headers_to_remove"), json!(key));
+    }
+}
+
+/// Appends to a list of a message.
+pub(crate) fn append(target: &mut Value, list: &str, item: Value) {
+    match &mut target[list] {
+        Value::Array(items) => items.push(item),
+        none => *none = json!([item]),
     }
 }
 

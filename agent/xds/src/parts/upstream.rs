@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Protocol, cluster, custom, extension, route};
+use super::{Protocol, cluster, custom, extension, mistakes, route};
 use crate::assignment::Assignment;
 use crate::config::Builder;
 use crate::encode::Kind;
@@ -47,6 +47,7 @@ impl<'a> Builder<'a> {
 
     /// Adds a cluster for each resolver of a chain.
     pub(crate) fn add_clusters(&mut self, chain: &Chain, settings: &UpstreamSettings) {
+        mistakes::of_chain(chain).for_each(|warning| self.view.warn(warning));
         for resolver in chain.resolvers() {
             let name = chain.cluster_of(resolver);
             let timeout = resolver.resolver.connect_timeout;

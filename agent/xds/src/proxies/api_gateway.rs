@@ -225,7 +225,7 @@ impl Served<'_> {
     fn http_filter(&self, builder: &mut Builder<'_>, name: &str, hosts: Vec<Value>) -> Value {
         let mut config = builder.route_config(name, hosts);
         config["ignore_port_in_host_matching"] = true.into();
-        builder.add(Kind::Route, config);
+        builder.add_shared_routes(config);
         let stat_prefix = format!("ingress_upstream_{}", self.port);
         let mut filter = builder.http_proxy(&stat_prefix, name, Protocol::Http);
         let manager = &mut filter["typed_config"];

@@ -14,6 +14,7 @@ use crate::model::{
 use crate::parts::listener::{self, Direction};
 use crate::parts::tls::{self, OWN_CERTIFICATE};
 use crate::parts::{Protocol, route};
+use agent_state::entries::envoy_syntax::is_one_line;
 use agent_state::entries::gateways::INGRESS;
 use agent_state::entries::intentions::ANY;
 
@@ -114,7 +115,7 @@ fn certified_hosts(builder: &Builder<'_>, entry: &IngressGateway) -> Vec<String>
     hosts.extend(
         named
             .map(|host| without_port(host).to_lowercase())
-            .filter(|host| builder.can_certify(host)),
+            .filter(|host| is_one_line(host) && builder.can_certify(host)),
     );
     hosts.into_iter().collect()
 }
@@ -173,7 +174,7 @@ fn http_chains(
 ) -> Vec<Value> {
     let (port, protocol) = (listener.port, Protocol::parse(&listener.protocol));
     let filter = |builder: &mut Builder<'_>, name: String, hosts: Vec<Value>| {
-        builder.add(Kind::Route, builder.route_config(&name, hosts));
+        builder.add_shared_routes(builder.route_config(&name, hosts));
         builder.http_proxy(&format!("ingress_upstream_{name}"), &name, protocol)
     };
     let (mut chains, mut others, mut taken) = (Vec::new(), Vec::new(), BTreeSet::new());
@@ -181,7 +182,7 @@ fn http_chains(
         let service = &backend.chain.service_name;
         let mut domains = domains(backend, port);
         // Envoy rejects a route configuration that has a domain twice.
-        domains.retain(|domain| taken.insert(domain.to_lowercase()));
+        domains.retain(|domain| is_one_line(domain) && taken.insert(domain.to_lowercase()));
         if domains.is_empty() {
             continue;
         }

@@ -11,7 +11,7 @@ use crate::model::{
 };
 use crate::parts::inbound::Inbound;
 use crate::parts::listener::{self, Direction};
-use crate::parts::{Protocol, cluster, route, socket_address, tls};
+use crate::parts::{Protocol, cluster, mistakes, route, socket_address, tls};
 use agent_state::entries::central_config;
 use agent_state::entries::gateways::{GatewayService, TERMINATING};
 use agent_state::entries::intentions::ANY;
@@ -110,7 +110,11 @@ fn add_clusters(
     };
     let mut names = Vec::new();
     if let Some(destination) = destination {
-        for address in &destination.addresses {
+        for address in destination
+            .addresses
+            .iter()
+            .filter(|one| mistakes::is_address(one))
+        {
             let name = builder.destination_sni(service, address);
             if !builder.has_cluster(&name) {
                 let mut cluster = new(&name);

@@ -17,7 +17,7 @@ use crate::fields::{Fields as _, extend};
 use crate::instances::{Network, Selection, Source};
 use crate::model::{Action, Chain, Destination, Read as _, ServiceDefaults, Upstream};
 use crate::parts::listener::{self, Direction};
-use crate::parts::{Protocol, cluster, route, single_address};
+use crate::parts::{Protocol, cluster, mistakes, route, single_address};
 use agent_state::entries::intentions::ANY;
 use agent_state::{ServiceGroup, topology};
 
@@ -174,7 +174,11 @@ fn add_destination(
     let (service, settings) = (&upstream.destination_name, &upstream.config);
     let (datacenter, port) = (builder.datacenter(), destination.port);
     let protocol = Protocol::parse(&settings.protocol);
-    for address in &destination.addresses {
+    for address in destination
+        .addresses
+        .iter()
+        .filter(|one| mistakes::is_address(one))
+    {
         let name = builder.destination_sni(service, address);
         let mut cluster = cluster::new(&name, settings.connect_timeout_ms, protocol);
         cluster::set_limits(

@@ -6,6 +6,7 @@
 use serde_json::Value;
 
 use super::super::chain::is_http;
+use super::super::envoy_syntax::{check_header_change, check_regex};
 use super::super::validation::{list, text};
 use super::{References, TCP_ROUTE, hostnames, is_local};
 
@@ -94,15 +95,8 @@ fn check_comparison(what: &str, comparison: &Value, known: &[&str]) -> Result<()
             known.join(" ").trim_end()
         )),
         ("prefix" | "suffix" | "regex", "") => Err(format!("{what}.Value is required")),
-        // Envoy's RE2 knows Unicode classes and quoting, which this parser does not.
-        ("regex", pattern)
-            if !["\\p", "\\P", "\\Q"]
-                .iter()
-                .any(|one| pattern.contains(one)) =>
-        {
-            let parsed = regex_lite::Regex::new(pattern).map(drop);
-            parsed.map_err(|error| format!("{what}.Value is no regular expression: {error}"))
-        }
+        ("regex", pattern) => check_regex(pattern)
+            .map_err(|why| format!("{what}.Value is no regular expression: {why}")),
         _ => Ok(()),
     }
 }
@@ -120,15 +114,7 @@ fn check_filters(of: &Value) -> Result<(), String> {
         let removed = list(change, "Remove").iter().filter_map(Value::as_str);
         for (name, value) in written.chain(removed.map(|name| (name, ""))) {
             check_header_name(name)?;
-            if name.eq_ignore_ascii_case("host") {
-                return Err("the header Host cannot be changed".to_owned());
-            }
-            // Envoy replaces `%VARIABLE%`.
-            if value.contains(char::is_control) || value.matches('%').count() % 2 == 1 {
-                return Err(format!(
-                    "the value of the header {name:?} must have no control characters, and `%%` for `%`"
-                ));
-            }
+            check_header_change(name, value)?;
         }
     }
     Ok(())

@@ -1,0 +1,80 @@
+//! What Envoy accepts in the values that entries pass on to it. Pure.
+//!
+//! A check fails only for what Envoy certainly rejects, because what fails is left out. Names of variables and of Unicode
+//! classes depend on its version, and are not checked.
+
+mod re2;
+
+pub use re2::check_regex;
+
+/// Longest name and value of a header that is changed. Source: Envoy's `HeaderValue`.
+const HEADER_BYTES_MAX: usize = 16_384;
+
+/// Whether a text can be a part of a header, a path or a host name.
+pub fn is_one_line(text: &str) -> bool {
+    !text.contains(['\0', '\r', '\n'])
+}
+
+/// Checks that a header can be added, set or removed. To be removed, it has an empty value.
+///
+/// # Errors
+/// Why not.
+pub fn check_header_change(name: &str, value: &str) -> Result<(), String> {
+    if name.eq_ignore_ascii_case("host") || name.starts_with(':') {
+        return Err(format!("the header {name} cannot be changed"));
+    }
+    let fits = |text: &str| is_one_line(text) && text.len() <= HEADER_BYTES_MAX;
+    if name.is_empty() || !fits(name) {
+        return Err(format!("{name:?} is not the name of a header"));
+    }
+    match fits(value) && variables(value).is_some() {
+        true => Ok(()),
+        false => Err(format!(
+            "the value of the header {name:?} must be one line of at most 16 KiB, with `%%` for `%`"
+        )),
+    }
+}
+
+/// The variables of a header value or log format, such as `REQ(:PATH)`; `None` if it has a `%` that begins none.
+pub fn variables(format: &str) -> Option<Vec<&str>> {
+    let (mut found, mut rest) = (Vec::new(), format);
+    while let Some((_, after)) = rest.split_once('%') {
+        if let Some(after) = after.strip_prefix('%') {
+            rest = after;
+            continue;
+        }
+        let is_in_name = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
+        rest = Some(after).filter(|after| after.starts_with(|c: char| c.is_ascii_uppercase()))?;
+        rest = rest.trim_start_matches(is_in_name);
+        // The arguments may have `%`, as those of `START_TIME` do.
+        rest = match rest.starts_with('(') {
+            true => (rest.match_indices(')')).find_map(|(at, _)| after_end(&rest[at + 1..]))?,
+            false => after_end(rest)?,
+        };
+        found.push(&after[..after.len() - rest.len() - 1]);
+    }
+    Some(found)
+}
+
+/// What follows the optional `:LENGTH` and the `%` at the end of a variable.
+fn after_end(text: &str) -> Option<&str> {
+    let length = text.strip_prefix(':');
+    let rest = length.map_or(text, |one| {
+        one.trim_start_matches(|c: char| c.is_ascii_digit())
+    });
+    rest.strip_prefix('%')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_percent_sign_is_doubled_or_begins_a_variable() {
+        let found = variables("5%% %A_1% %REQ(:PATH):9% %START_TIME(%s(a))%");
+        assert_eq!(found.unwrap(), ["A_1", "REQ(:PATH):9", "START_TIME(%s(a))"]);
+        for format in ["50%", "5% to 6%", "a%20b%20c", "%lower%", "%A(%", "%%%"] {
+            assert_eq!(variables(format), None, "{format}");
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Values of config entries for which Envoy would reject a whole resource, which other services may share.
+//!
+//! They are left out. The functions that return sentences serve both the warning at the write and the log of the proxy.
+
+use serde_json::{Value, json};
+
+use crate::fields::Fields as _;
+use crate::model::{AccessLogs, Chain, HashPolicy, Headers, HttpMatch, LoadBalancer, Route};
+use agent_state::entries::envoy_syntax::{
+    check_header_change, check_regex, is_one_line, variables,
+};
+
+/// Envoy's limits and defaults.
+const PARAMETER_BYTES_MAX: usize = 1024;
+const RING_SIZE_MAX: u32 = 8 << 20;
+const RING_SIZE_DEFAULT: u32 = 1024;
+
+/// Variables that every supported Envoy has, besides `REQ` and `RESP` with a header.
+const COMMON_VARIABLES: [&str; 10] = [
+    "DOWNSTREAM_LOCAL_ADDRESS",
+    "DOWNSTREAM_LOCAL_PORT",
+    "DOWNSTREAM_PEER_URI_SAN",
+    "DOWNSTREAM_REMOTE_ADDRESS",
+    "DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT",
+    "HOSTNAME",
+    "PROTOCOL",
+    "REQUESTED_SERVER_NAME",
+    "START_TIME",
+    "UPSTREAM_REMOTE_ADDRESS",
+];
+
+/// Why Envoy would reject a match, if so.
+pub(crate) fn in_match(http: &HttpMatch) -> Option<String> {
+    let values = || http.header.iter().chain(&http.query_param);
+    let mut patterns = values().flat_map(|one| &one.regex).chain(&http.path_regex);
+    let invalid = patterns.find_map(|pattern| {
+        let why = check_regex(pattern).err()?;
+        Some(format!("{pattern:?} is no regular expression: {why}"))
+    });
+    let has_bad_name = http.header.iter().any(|one| !is_one_line(&one.name))
+        || (http.query_param.iter()).any(|one| one.name.len() > PARAMETER_BYTES_MAX);
+    invalid.or_else(|| {
+        has_bad_name.then(|| "the name of a header or query parameter is not valid".to_owned())
+    })
+}
+
+/// Why a route of a router is left out, if so.
+pub(crate) fn in_route(route: &Route) -> Option<String> {
+    match route
+        .destination
+        .prefix_rewrite
+        .as_deref()
+        .is_none_or(is_one_line)
+    {
+        true => in_match(&route.r#match.http),
+        false => Some("its PrefixRewrite has a line break".to_owned()),
+    }
+}
+
+/// Whether a hash policy is left out.
+pub(crate) fn lacks_name(policy: &HashPolicy) -> bool {
+    let needs_name = matches!(&*policy.field, "header" | "cookie" | "query_parameter");
+    needs_name && (policy.field_value.is_empty() || !is_one_line(&policy.field_value))
+}
+
+/// Whether an address of a `Destination` can be a part of a server name.
+pub(crate) fn is_address(address: &str) -> bool {
+    !address.is_empty() && !address.contains('*') && is_one_line(address)
+}
+
+pub(crate) fn of_routes<'a>(routes: impl Iterator<Item = &'a Route>) -> Vec<String> {
+    let of_route = |(at, route): (usize, &Route)| match in_route(route) {
+        Some(why) => vec![format!("Routes[{at}] is left out, because {why}")],
+        None => of_headers(
+            &format!("Routes[{at}].Destination"),
+            &route.destination.headers,
+        ),
+    };
+    routes.enumerate().flat_map(of_route).collect()
+}
+
+pub(crate) fn of_splits<'a>(splits: impl Iterator<Item = &'a Headers>) -> Vec<String> {
+    let of_split = |(at, headers)| of_headers(&format!("Splits[{at}]"), headers);
+    splits.enumerate().flat_map(of_split).collect()
+}
+
+pub(crate) fn of_headers(place: &str, headers: &Headers) -> Vec<String> {
+    let mut found = Vec::new();
+    for (field, changes) in [
+        ("RequestHeaders", &headers.request_headers),
+        ("ResponseHeaders", &headers.response_headers),
+    ] {
+        let written = changes.add.iter().chain(&changes.set);
+        let written = written.map(|(name, value)| (name, value.as_str()));
+        let all = written.chain(changes.remove.iter().map(|name| (name, "")));
+        let reasons = all.filter_map(|(name, value)| check_header_change(name, value).err());
+        found.extend(
+            reasons.map(|why| format!("{place}.{field} has a change that is left out: {why}")),
+        );
+    }
+    found
+}
+
+pub(crate) fn of_balancer(balancer: &LoadBalancer) -> Vec<String> {
+    let policies = balancer.hash_policies.iter().enumerate();
+    let mut found: Vec<String> = policies
+        .filter(|(_, policy)| lacks_name(policy))
+        .map(|(at, _)| format!("LoadBalancer.HashPolicies[{at}] is left out: set its FieldValue"))
+        .collect();
+    let ring = &balancer.ring_hash_config;
+    let min = ring.minimum_ring_size.map_or(RING_SIZE_DEFAULT, u32::from);
+    let max = ring.maximum_ring_size.map_or(RING_SIZE_MAX, u32::from);
+    let choices = balancer.least_request_config.choice_count.map(u32::from);
+    let remedy = match balancer.policy.as_str() {
+        "ring_hash" if min > max || max > RING_SIZE_MAX => {
+            format!("MaximumRingSize must be between MinimumRingSize ({min}) and {RING_SIZE_MAX}")
+        }
+        "least_request" if choices == Some(1) => "ChoiceCount must be at least 2".to_owned(),
+        _ => return found,
+    };
+    found.push(format!(
+        "LoadBalancer makes Envoy reject the clusters of this service: {remedy}"
+    ));
+    found
+}
+
+/// The mistakes in the entries that a chain was compiled from.
+pub(crate) fn of_chain(chain: &Chain) -> impl Iterator<Item = String> {
+    let found = chain.nodes.values().flat_map(|node| {
+        let routes = of_routes(node.routes.iter().map(|step| &step.definition));
+        let splits = of_splits(node.splits.iter().map(|split| &split.definition));
+        [routes, splits, of_balancer(&node.load_balancer)].concat()
+    });
+    found.map(|one| format!("in the discovery chain of {:?}, {one}", chain.service_name))
+}
+
+/// Why access logs are off, if they are enabled but cannot be written.
+pub(crate) fn in_logs(logs: &AccessLogs) -> Option<&'static str> {
+    let text = logs
+        .text_format
+        .as_ref()
+        .filter(|_| logs.json_format.is_none());
+    if logs.enabled && logs.r#type == "file" && logs.path.is_none() {
+        return Some("AccessLogs has no effect: set its Path");
+    }
+    (logs.enabled && text.is_some_and(|text| variables(text).is_none()))
+        .then_some("AccessLogs has no effect: write `%%` for `%` in its TextFormat")
+}
+
+/// Removes what only Envoy can judge from a route configuration: routes with Unicode classes or quoting, and headers with
+/// uncommon variables.
+pub(crate) fn remove_doubtful(value: &mut Value) {
+    if let Some(Value::Array(routes)) = value.get_mut("routes") {
+        routes.retain(|route| !has_doubtful_regex(&route["match"]));
+    }
+    for of in ["request", "response"] {
+        let Some(Value::Array(added)) = value.get_mut(format!("{of}_headers_to_add")) else {
+            continue;
+        };
+        let is_doubtful = |one: &mut Value| has_uncommon_variable(one["header"].text("value"));
+        let doubtful: Vec<Value> = added.extract_if(.., is_doubtful).collect();
+        for one in doubtful
+            .iter()
+            .filter(|one| one["append_action"] == super::route::SET)
+        {
+            super::route::append(
+                value,
+                &format!("{of}_headers_to_remove"),
+                json!(one["header"]["key"]),
+            );
+        }
+    }
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_doubtful),
+        Value::Object(fields) => fields.values_mut().for_each(remove_doubtful),
+        _ => {}
+    }
+}
+
+fn has_doubtful_regex(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_doubtful_regex),
+        Value::Object(fields) => {
+            [r"\p", r"\P", r"\Q"]
+                .iter()
+                .any(|one| value.text("regex").contains(one))
+                || fields.values().any(has_doubtful_regex)
+        }
+        _ => false,
+    }
+}
+
+fn has_uncommon_variable(format: &str) -> bool {
+    let is_common = |variable: &&str| match variable.split_once('(') {
+        Some(("REQ" | "RESP", header)) => header.len() > 1 && header.matches('?').count() < 2,
+        _ => COMMON_VARIABLES.contains(variable),
+    };
+    !variables(format).is_some_and(|all| all.iter().all(is_common))
+}

@@ -1,0 +1,169 @@
+//! Values that Envoy would reject are warned about, and harm nothing else.
+
+use serde_json::{Value, json};
+
+use super::{Served, World, decoded, gateway, sidecar};
+use crate::fields::Fields as _;
+use crate::{Kind, entry_warnings};
+use agent_state::entries;
+
+fn warnings(entry: &Value) -> Vec<String> {
+    entry_warnings(&entries::body(&entries::read(entry.clone()).unwrap()))
+}
+
+fn router(name: &str, route: Value) -> Value {
+    json!({"Kind": "service-router", "Name": name, "Routes": [route]})
+}
+
+fn setting(headers: Value) -> Value {
+    json!({"Destination": {"RequestHeaders": {"Set": headers}}})
+}
+
+/// An ingress gateway with `api` and `files` on one listener.
+fn ingress(entries: &[Value]) -> Served {
+    let mut world = World::default();
+    let listener =
+        json!({"Port": 80, "Protocol": "http", "Services": [{"Name": "api"}, {"Name": "files"}]});
+    world
+        .http()
+        .entry(json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]}));
+    for entry in entries {
+        world.entry(entry.clone());
+    }
+    world.serve(&gateway("ingress-gateway", "edge", json!({})))
+}
+
+#[test]
+fn what_envoy_would_reject_in_a_chain_is_left_out_with_a_warning() {
+    let matching = |http: Value| router("files", json!({"Match": {"HTTP": http}}));
+    let rewriting =
+        json!({"Match": {"HTTP": {"PathPrefix": "/"}}, "Destination": {"PrefixRewrite": "/bad\n"}});
+    let splits = json!([{"Weight": 100, "ResponseHeaders": {"Remove": [":bad"]}}]);
+    let hashed = json!({"Policy": "maglev", "HashPolicies": [{"Field": "header"}]});
+    for (entry, place, trace) in [
+        (matching(json!({"PathRegex": "*.bad"})), "Routes[0]", "bad"),
+        (
+            matching(json!({"Header": [{"Name": "a", "Regex": "(?!bad)"}]})),
+            "Routes[0]",
+            "bad",
+        ),
+        (
+            matching(json!({"QueryParam": [{"Name": "bad".repeat(400), "Present": true}]})),
+            "Routes[0]",
+            "bad",
+        ),
+        (router("files", rewriting), "Routes[0]", "bad"),
+        (
+            router("files", setting(json!({"x": "50%"}))),
+            "Routes[0].Destination.RequestHeaders",
+            "50%",
+        ),
+        (
+            router("files", setting(json!({"Host": "a"}))),
+            "Routes[0].Destination.RequestHeaders",
+            "Host",
+        ),
+        (
+            json!({"Kind": "service-splitter", "Name": "files", "Splits": splits}),
+            "Splits[0].ResponseHeaders",
+            "bad",
+        ),
+        (
+            json!({"Kind": "service-resolver", "Name": "files", "LoadBalancer": hashed}),
+            "LoadBalancer.HashPolicies[0]",
+            "\"header\"",
+        ),
+    ] {
+        let found = warnings(&entry);
+        assert!(
+            found.len() == 1 && found[0].starts_with(place),
+            "{entry}: {found:?}"
+        );
+        let served = ingress(&[entry]);
+        served.assert_warns(place);
+        let routes = served.get(Kind::Route, "80");
+        assert!(!routes.to_string().contains(trace), "{routes}");
+        assert_eq!(routes.list("virtual_hosts").len(), 2);
+    }
+}
+
+#[test]
+fn a_header_that_cannot_be_set_does_not_keep_the_value_of_the_client() {
+    let served = ingress(&[router("api", setting(json!({"x-user": "50%"})))]);
+    let route = &served.get(Kind::Route, "80")["virtual_hosts"][0]["routes"][0];
+    assert_eq!(route["request_headers_to_remove"], json!(["x-user"]));
+}
+
+#[test]
+fn the_fallback_of_a_gateway_lacks_what_only_envoy_can_judge() {
+    let served = ingress(&[
+        router(
+            "api",
+            setting(json!({"a": "%DOWNSTREAM_REMOTE_ADDRESS% %REQ(:PATH)% 5%%"})),
+        ),
+        json!({"Kind": "service-router", "Name": "files", "Routes": [
+            setting(json!({"b": "%TYPO%"})), {"Match": {"HTTP": {"PathRegex": r"/\p{Typo}"}}},
+        ]}),
+    ]);
+    let routes = served
+        .encoded
+        .iter()
+        .find(|one| one.kind == Kind::Route)
+        .unwrap();
+    let (routes, fallback) = (decoded(routes), decoded(routes.fallback.as_ref().unwrap()));
+    assert_eq!(routes["virtual_hosts"][0], fallback["virtual_hosts"][0]);
+    let typos = |config: &Value| config.to_string().to_lowercase().matches("typo").count();
+    assert_eq!([typos(&routes), typos(&fallback)], [2, 0]);
+}
+
+#[test]
+fn an_invalid_permission_denies_only_its_source() {
+    let source = |name: &str, pattern: &str| json!({"Name": name, "Permissions": [{"Action": "allow", "HTTP": {"PathRegex": pattern}}]});
+    let entry = json!({"Kind": "service-intentions", "Name": "api", "Sources": [source("a", "/good"), source("b", "(bad")]});
+    assert!(warnings(&entry)[0].starts_with("Sources[1].Permissions[0] denies"));
+    let served = World::default()
+        .http()
+        .entry(entry)
+        .serve(&sidecar("api", json!({})));
+    let routes = served.get(Kind::Route, "public").to_string();
+    assert!(
+        routes.contains("/good") && !routes.contains("(bad"),
+        "{routes}"
+    );
+}
+
+#[test]
+fn a_wildcard_as_a_destination_does_not_reach_the_listener_of_all_services() {
+    let destination = json!({"Addresses": ["*.bank.example", "bank.example"], "Port": 443});
+    let entry = json!({"Kind": "service-defaults", "Name": "bank", "Destination": destination});
+    assert!(warnings(&entry)[0].starts_with("Destination.Addresses[0] is left out"));
+    let mut world = World::default();
+    world.entry(entry).entry(
+        json!({"Kind": "terminating-gateway", "Name": "exit", "Services": [{"Name": "bank"}]}),
+    );
+    let served = world.serve(&gateway("terminating-gateway", "exit", json!({})));
+    assert_eq!(
+        served.get(Kind::Listener, "").list("filter_chains").len(),
+        1
+    );
+}
+
+#[test]
+fn balancers_logs_and_hosts_that_envoy_would_reject_are_warned_about() {
+    let resolver = |balancer: Value| json!({"Kind": "service-resolver", "Name": "a", "LoadBalancer": balancer});
+    let logs =
+        |logs: Value| json!({"Kind": "proxy-defaults", "Name": "global", "AccessLogs": logs});
+    let service = |service: Value| json!({"Kind": "ingress-gateway", "Name": "a", "Listeners": [{"Port": 1, "Protocol": "http", "Services": [service]}]});
+    for entry in [
+        resolver(json!({"Policy": "least_request", "LeastRequestConfig": {"ChoiceCount": 1}})),
+        resolver(json!({"Policy": "ring_hash", "RingHashConfig": {"MaximumRingSize": 8}})),
+        resolver(json!({"Policy": "ring_hash", "RingHashConfig": {"MaximumRingSize": 1 << 24}})),
+        logs(json!({"Enabled": true, "TextFormat": "100%"})),
+        logs(json!({"Enabled": true, "JSONFormat": "[]"})),
+        logs(json!({"Enabled": true, "Type": "file"})),
+        service(json!({"Name": "a", "RequestHeaders": {"Add": {"host": "a"}}})),
+        service(json!({"Name": "a", "Hosts": ["a\n"]})),
+    ] {
+        assert_eq!(warnings(&entry).len(), 1, "{entry}");
+    }
+}
