@@ -109,6 +109,10 @@ fn set_defaults(fields: &mut Map<String, Value>, parent: &Service) -> Result<(),
     let mut default = |key: &str, value: Value| set_default(proxy, key, value);
     default("DestinationServiceName", json!(parent.service));
     default("DestinationServiceID", json!(parent.id));
+    if parent.port == 0 && !parent.socket_path.is_empty() && is_unset(proxy.get("LocalServicePort"))
+    {
+        set_default(proxy, "LocalServiceSocketPath", json!(parent.socket_path));
+    }
     if is_unset(proxy.get("LocalServiceSocketPath")) {
         set_default(proxy, "LocalServiceAddress", json!("127.0.0.1"));
         let ports = parent.ports();
@@ -177,6 +181,7 @@ impl Sidecar {
         };
         let host = match host.contains(':') {
             true => format!("[{host}]"),
+            false if host.is_empty() => "127.0.0.1".to_owned(),
             false => host.to_owned(),
         };
         let parent = &self.parent;
@@ -314,6 +319,30 @@ mod tests {
         assert_eq!(proxy["Config"], json!({"snake_case": 1}));
         assert_eq!(proxy["Expose"], json!({"Checks": true}));
         assert_eq!(definition.checks.len(), 1);
+    }
+
+    #[test]
+    fn a_sidecar_connects_to_the_socket_of_a_service_without_a_port() {
+        for (port, own, wanted) in [
+            (0, 0, json!("/s")),
+            (80, 0, Value::Null),
+            (0, 80, Value::Null),
+        ] {
+            let sidecar = json!({"Proxy": {"LocalServicePort": own}});
+            let web = json!({"Name": "web", "Port": port, "SocketPath": "/s", "Connect": {"SidecarService": sidecar}});
+            let definition = split(web)
+                .unwrap()
+                .1
+                .unwrap()
+                .with_port(5)
+                .to_service()
+                .unwrap();
+            let proxy = agent_state::topology::proxy(&definition.service);
+            assert_eq!(proxy["LocalServiceSocketPath"], wanted);
+            assert!(
+                matches!(&definition.checks[0].kind, Kind::Tcp { address, .. } if address == "127.0.0.1:5")
+            );
+        }
     }
 
     #[test]
