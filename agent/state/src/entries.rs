@@ -148,6 +148,7 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
         false => kind.only.to_owned(),
     };
     validation::fill_in(kind.name, &mut fields);
+    central_config::copy_protocol(&mut fields);
     if binding::status::has_status(kind.name) {
         // Programs write back what they have read.
         fields.insert("Status".to_owned(), serde_json::json!({"Conditions": null}));
@@ -234,6 +235,7 @@ pub fn show_whole(entry: &ConfigEntry) -> Value {
     }
     // Older versions stored some entries without them.
     validation::fill_in(kind.name, &mut fields);
+    central_config::hide_protocol_copy(&mut fields);
     if let Value::Object(fields) = Shape::Object(kind.fields).show(Value::Object(fields)) {
         all.extend(fields);
     }

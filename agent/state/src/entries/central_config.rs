@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use super::chain::EntryLookup;
 use super::intentions::ANY;
 use super::validation::{list, text};
+use agent_types::document::normalize_key;
 
 type Fields = Map<String, Value>;
 
@@ -72,6 +73,38 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
     Value::Object(merged)
 }
 
+/// Stores a protocol such as `Config.Protocol` of `proxy-defaults` as `protocol`, too. Discovery chains read only that key,
+/// and servers of all versions must compile them alike.
+pub(super) fn copy_protocol(entry: &mut Fields) {
+    if let Some(Value::Object(config)) = entry.get_mut("Config")
+        && let Some(protocol) = protocol_in_other_case(config).cloned()
+    {
+        config.entry("protocol").or_insert(protocol);
+    }
+}
+
+/// Undoes [`copy_protocol`], so that clients read what they have written.
+pub(super) fn hide_protocol_copy(entry: &mut Fields) {
+    if let Some(Value::Object(config)) = entry.get_mut("Config")
+        && protocol_in_other_case(config) == config.get("protocol")
+    {
+        config.shift_remove("protocol");
+    }
+}
+
+fn protocol_in_other_case(config: &Fields) -> Option<&Value> {
+    let is_it = |key: &str| key != "protocol" && key.eq_ignore_ascii_case("protocol");
+    config
+        .iter()
+        .find(|(key, _)| is_it(key))
+        .map(|(_, value)| value)
+}
+
+/// Whether two keys of a `Config` are different spellings of one.
+fn is_respelt(one: &str, other: &str) -> bool {
+    one != other && normalize_key(one) == normalize_key(other)
+}
+
 /// Sets a string field that is missing or empty.
 fn leave(fields: &mut Fields, name: &str, said: Option<&str>) {
     let is_open = fields.get(name).is_none_or(|old| old.as_str() == Some(""));
@@ -122,6 +155,7 @@ fn settings(merged: &mut Fields, global: &Value, own: &Value) {
     let mut said = config.cloned().unwrap_or_default();
     for (name, key) in SETTINGS {
         if let Some(value) = own.get(name).filter(|value| !is_empty(value)) {
+            said.retain(|other, _| !is_respelt(other, key));
             said.insert(key.to_owned(), value.clone());
         }
     }
@@ -133,6 +167,14 @@ fn settings(merged: &mut Fields, global: &Value, own: &Value) {
         .or_insert_with(|| json!({}));
     if config.is_null() {
         *config = json!({});
+    }
+    for (key, _) in config
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| !is_empty(value))
+    {
+        said.retain(|other, _| !is_respelt(other, key));
     }
     beneath(config, &Value::Object(said));
 }

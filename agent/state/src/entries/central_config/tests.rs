@@ -78,3 +78,26 @@ fn upstreams_get_central_defaults() {
         (&json!("*"), &json!("http"))
     );
 }
+
+#[test]
+fn keys_of_config_match_in_any_case() {
+    let global = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"Protocol": "http", "Bind_Port": 1}});
+    let shown = crate::entries::show_whole(&crate::entries::read(global.clone()).unwrap());
+    assert_eq!(shown["Config"], global["Config"]);
+    let entries = Written::new(&[
+        global,
+        json!({"Kind": "service-defaults", "Name": "web", "Protocol": "grpc"}),
+    ]);
+    let request = crate::entries::chain::ChainRequest {
+        service: "db".to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(
+        crate::entries::chain::compile(&request, "consul", &entries)
+            .unwrap()
+            .protocol,
+        "http"
+    );
+    let found = merged("web", &json!({"Config": {"bind_port": 2}}), &entries);
+    assert_eq!(found["Config"], json!({"bind_port": 2, "protocol": "grpc"}));
+}
