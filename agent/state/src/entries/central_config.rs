@@ -40,6 +40,10 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
     let global = found.find("proxy-defaults", "global").unwrap_or_default();
     let own = found.find("service-defaults", service).unwrap_or_default();
     let mut merged = proxy.as_object().cloned().unwrap_or_default();
+    // Only entries may be permissive: the `mesh` entry decides whether those can be written.
+    if text(proxy, "MutualTLSMode") == "permissive" {
+        merged.shift_remove("MutualTLSMode");
+    }
     settings(&mut merged, &global, &own);
     for name in ["Mode", "MutualTLSMode"] {
         let said = [text(&own, name), text(&global, name)];

@@ -8,12 +8,13 @@ use super::{transparent, upstreams};
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::fields::{Fields as _, extend, seconds};
-use crate::model::ExposedPath;
+use crate::model::{ExposedPath, Proxy, Read as _};
 use crate::parts::inbound::Inbound;
 use crate::parts::listener::{self, CONNECTION_MANAGER, Direction};
 use crate::parts::rbac::{Intentions, Layer};
 use crate::parts::tls::OWN_CERTIFICATE;
 use crate::parts::{Protocol, cluster, custom, extension, route, single_address, socket_address};
+use agent_state::topology;
 
 const PUBLIC_LISTENER: &str = "public_listener";
 const LOCAL_APP: &str = "local_app";
@@ -129,7 +130,19 @@ fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions
 /// With `MutualTLSMode = "permissive"`, connections to the application's own port pass without TLS and intentions.
 fn permissive_chain(builder: &Builder<'_>) -> Option<Value> {
     let (proxy, port) = (builder.proxy, builder.proxy.local_service_port);
-    (port > 0 && proxy.is_transparent() && proxy.mutual_tls_mode == "permissive").then(|| {
+    let is_permissive = |proxy: &Proxy| proxy.mutual_tls_mode == "permissive";
+    // The merge takes this mode only from entries.
+    if !(builder.agent.uses_central_config && is_permissive(proxy)) {
+        if proxy.is_transparent()
+            && is_permissive(&Proxy::from_json(&topology::proxy(builder.service)))
+        {
+            builder.view.warn(
+                "MutualTLSMode of a registration cannot be permissive: set it in service-defaults",
+            );
+        }
+        return None;
+    }
+    (port > 0 && proxy.is_transparent()).then(|| {
         let filter = builder.tcp_proxy("permissive_public_listener", LOCAL_APP, Value::Null);
         json!({"filter_chain_match": {"destination_port": port}, "filters": [filter]})
     })

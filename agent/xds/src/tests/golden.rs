@@ -89,7 +89,8 @@ fn transparent_sidecar() {
     for (name, action) in [("*", "allow"), ("vault", "deny"), ("api", "deny")] {
         world.entry(json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": "web", "Action": action}]}));
     }
-    let proxy = json!({"Mode": "transparent", "MutualTLSMode": "permissive"});
+    world.entry(json!({"Kind": "service-defaults", "Name": "web", "MutualTLSMode": "permissive"}));
+    let proxy = json!({"Mode": "transparent"});
     assert_golden("transparent-sidecar", &world.serve(&sidecar("web", proxy)));
 }
 

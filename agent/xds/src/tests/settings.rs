@@ -230,3 +230,23 @@ fn a_terminating_gateway_sends_no_plaintext_to_a_service_with_a_server_name() {
     assert_eq!(services, ["plain"]);
     served.assert_warns("set CAFile");
 }
+
+#[test]
+fn a_registration_can_make_mutual_tls_strict_but_not_permissive() {
+    for (own, central, is_permissive) in [
+        ("permissive", "", false),
+        ("permissive", "strict", false),
+        ("strict", "permissive", false),
+        ("permissive", "permissive", true),
+    ] {
+        let mut world = World::default();
+        world.entry(json!({"Kind": "service-defaults", "Name": "web", "MutualTLSMode": central}));
+        let served = world.serve(&sidecar(
+            "web",
+            json!({"Mode": "transparent", "MutualTLSMode": own}),
+        ));
+        let chains = served.get(Kind::Listener, "public").list("filter_chains");
+        assert_eq!(chains.len() > 1, is_permissive, "{own} {central}");
+        assert_eq!(served.warnings.is_empty(), own == "strict" || is_permissive);
+    }
+}
