@@ -18,6 +18,8 @@ pub(super) const TYPE: &str = "consul";
 pub const ANY: &str = "*";
 /// Metadata key for the program that manages an entry.
 pub const EXTERNAL_SOURCE: &str = "external-source";
+/// Takes the place of the action in a description.
+const NEEDS_JWT: &str = "Action: DENY, because JWT providers are not supported";
 
 /// One intention: a source of an entry, and its destination.
 #[derive(Debug, Clone, PartialEq)]
@@ -30,6 +32,8 @@ pub struct Intention {
     fields: Map<String, Value>,
     /// Metadata: its own if it has a legacy id, else the entry's.
     meta: Option<Value>,
+    /// Whether its entry asks for a JWT. No proxy verifies one, so it denies.
+    needs_jwt: bool,
     create_index: u64,
     modify_index: u64,
 }
@@ -76,6 +80,11 @@ impl Intention {
         self.text("Action")
     }
 
+    /// Whether it allows whole connections.
+    pub fn allows(&self) -> bool {
+        self.action() == "allow" && !self.needs_jwt
+    }
+
     /// Its precedence.
     pub fn precedence(&self) -> i64 {
         precedence(&self.source, &self.destination)
@@ -105,6 +114,7 @@ impl Intention {
             id => format!("ID: {id}, "),
         };
         let what = match self.permissions() {
+            _ if self.needs_jwt => NEEDS_JWT.to_owned(),
             0 => format!("Action: {}", self.action().to_uppercase()),
             permissions => format!("Permissions: {permissions}"),
         };
@@ -115,7 +125,7 @@ impl Intention {
     /// What it says of a connection on which it decides.
     pub fn decision(&self) -> Decision {
         Decision {
-            allowed: self.action() == "allow",
+            allowed: self.allows(),
             has_permissions: self.permissions() > 0,
             intention: self.describe(),
         }
@@ -181,6 +191,7 @@ pub fn all(entries: &[Arc<ConfigEntry>]) -> Vec<Intention> {
                 destination: entry.name.clone(),
                 fields: fields.clone(),
                 meta: meta.cloned(),
+                needs_jwt: needs_jwt(&whole),
                 create_index: entry.create_index,
                 modify_index: entry.modify_index,
             });
@@ -242,6 +253,26 @@ pub fn deciding<'a>(
 ) -> Option<&'a Intention> {
     all.iter()
         .find(|one| one.is_to(destination) && one.is_from(source))
+}
+
+/// What the entries of a destination and of the wildcard say of a connection; `None` if the default policy decides.
+pub fn decide(entries: &[Arc<ConfigEntry>], source: &str, destination: &str) -> Option<Decision> {
+    // An entry without sources asks all of them for a JWT.
+    let for_all_sources = |name: &str| {
+        let fields = body(entries.iter().find(|entry| entry.name == name)?);
+        (list(&fields, "Sources").is_empty() && needs_jwt(&fields)).then(|| Decision {
+            allowed: false,
+            has_permissions: false,
+            intention: format!("default/{ANY} => default/{name} ({NEEDS_JWT})"),
+        })
+    };
+    for_all_sources(destination)
+        .or_else(|| deciding(&all(entries), source, destination).map(Intention::decision))
+        .or_else(|| for_all_sources(ANY))
+}
+
+fn needs_jwt(entry: &Value) -> bool {
+    !list(&entry["JWT"], "Providers").is_empty()
 }
 
 /// A request to create or update an intention.

@@ -467,3 +467,39 @@ fn entry_can_be_cut_to_some_of_its_sources() {
     assert_eq!(sources, ["web"]);
     assert_eq!(with_sources(&entry, |name| name == "db"), None);
 }
+
+#[test]
+fn an_intention_that_needs_a_jwt_denies() {
+    let jwt = json!({"Providers": [{"Name": "sso"}]});
+    let entry = |name: &str, jwt: &Value, sources: Value| {
+        let raw =
+            json!({"Kind": "service-intentions", "Name": name, "JWT": jwt, "Sources": sources});
+        std::sync::Arc::new(read(raw).unwrap())
+    };
+    let web = || json!([{"Name": "web", "Action": "allow"}]);
+    for (entries, allowed) in [
+        (vec![entry("api", &jwt, web())], false),
+        (
+            vec![
+                entry("api", &jwt, json!([])),
+                entry("*", &Value::Null, web()),
+            ],
+            false,
+        ),
+        (vec![entry("*", &jwt, json!([]))], false),
+        (
+            vec![
+                entry("*", &jwt, json!([])),
+                entry("api", &Value::Null, web()),
+            ],
+            true,
+        ),
+    ] {
+        let decision = intentions::decide(&entries, "web", "api");
+        assert_eq!(
+            decision.map(|one| one.allowed),
+            Some(allowed),
+            "{entries:?}"
+        );
+    }
+}

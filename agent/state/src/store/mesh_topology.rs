@@ -11,7 +11,7 @@ use super::query::Answer;
 use super::{Indexes, ServiceHealth, Tables};
 use crate::entries::ConfigEntry;
 use crate::entries::gateways::{self, GatewayService};
-use crate::entries::intentions::{self, ANY, Decision, End, Intention};
+use crate::entries::intentions::{self, ANY, Decision, End};
 use crate::topology::{self, CONNECT_PROXY, Link, MeshCatalog, TopologyRequest};
 
 /// A query for the service topology. Append only: servers forward it.
@@ -189,8 +189,7 @@ impl Tables {
     }
 
     fn decision(&self, source: &str, destination: &str) -> Option<Decision> {
-        let found = intentions::all(&self.intentions_to([destination, ANY]));
-        intentions::deciding(&found, source, destination).map(Intention::decision)
+        intentions::decide(&self.intentions_to([destination, ANY]), source, destination)
     }
 
     fn matching_intentions(&self, end: End, services: &[String]) -> Vec<Arc<ConfigEntry>> {

@@ -381,7 +381,7 @@ fn decision(deciding: Option<&Intention>, default_allow: bool) -> Decision {
     };
     Decision {
         default_allow,
-        allowed: one.action() == "allow",
+        allowed: one.allows(),
         has_permissions: one.permissions() > 0,
         external_source: one.external_source().to_owned(),
         has_exact: one.source != ANY && one.destination != ANY,
