@@ -76,7 +76,7 @@ pub(super) fn fill_in(kind: &str, fields: &mut Fields) {
             });
             each(fields, "Rules", |rule| {
                 each(rule, "Matches", complete_match);
-                each(rule, "Services", set_weight);
+                set_weights(rule);
             });
         }
         "api-gateway" => {
@@ -113,12 +113,19 @@ fn complete_match(condition: &mut Fields) {
     }
 }
 
-/// Sets the weight of a route's service. As in Consul, one without a weight takes part, and 0 is the same as none.
-fn set_weight(service: &mut Fields) {
-    let weight = service.get("Weight").and_then(Value::as_i64);
-    if weight.is_none_or(|weight| weight <= 0) {
-        service.insert("Weight".to_owned(), 1.into());
-    }
+/// Gives the services of a rule the weight 1 if they have none. Go clients send 0 for none, so that excludes a service only
+/// if another one has a weight.
+fn set_weights(rule: &mut Fields) {
+    let weight = |service: &Fields| service.get("Weight").and_then(Value::as_i64);
+    let mut are_all_zero = true;
+    each(rule, "Services", |service| {
+        are_all_zero &= weight(service) == Some(0)
+    });
+    each(rule, "Services", |service| {
+        if are_all_zero || weight(service).is_none_or(|weight| weight < 0) {
+            service.insert("Weight".to_owned(), 1.into());
+        }
+    });
 }
 
 /// Sets the precedence of intentions, which depends on the entry's name.

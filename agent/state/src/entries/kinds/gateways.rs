@@ -196,7 +196,7 @@ pub(super) const HTTP_ROUTE: &[Field] = &[
                 "Services",
                 List(&Object(&[
                     always("Name", Text),
-                    always("Weight", Int),
+                    always("Weight", Optional(&Int)),
                     always("Filters", FILTERS),
                     always("ResponseFilters", RESPONSE_FILTERS),
                     given("TLS", SERVICE_TLS),

@@ -176,12 +176,12 @@ fn routes_can_limit_their_services_and_choose_certificates() {
 }
 
 #[test]
-fn a_service_of_a_route_takes_part_also_without_a_weight() {
+fn a_service_of_a_route_takes_part_unless_its_weight_is_0_among_others() {
     let services = json!([{"Name": "a"}, {"Name": "b", "Weight": 0}, {"Name": "c", "Weight": -1}, {"Name": "d", "Weight": 9}]);
     let found = stored(http_route(&Value::Null, &services));
     let services = found["Rules"][0]["Services"].as_array().unwrap();
     let weights: Vec<_> = services.iter().map(|one| one["Weight"].as_i64()).collect();
-    assert_eq!(weights, [1, 1, 1, 9].map(Some));
+    assert_eq!(weights, [1, 0, 1, 9].map(Some));
 
     // Older versions stored 0.
     let mut old = entries::read(http_route(&Value::Null, &json!([{"Name": "a"}]))).unwrap();

@@ -118,11 +118,13 @@ fn matcher(condition: &Condition) -> Value {
 /// The route to the services of a rule; `None` if it has none, or the chain of one cannot be read.
 fn forward(rule: &Rule, condition: &Condition, chains: &Chains<'_>) -> Option<Value> {
     let services = Some(rule.services.as_slice()).filter(|all| !all.is_empty())?;
-    let weight = |service: &RoutedService| f64::from(service.weight.max(1));
+    // Older versions stored 0 for a missing weight.
+    let least = u32::from(services.iter().all(|service| service.weight == 0));
+    let weight = |service: &RoutedService| f64::from(service.weight.max(least));
     let total: f64 = services.iter().map(weight).sum();
     let (mut action, mut clusters) = (json!({}), Vec::new());
     // An action has one timeout and one hash policy: those of the first service that has them.
-    for service in services.iter().rev() {
+    for service in services.iter().rev().filter(|one| weight(one) > 0.0) {
         let chain = chains.get(&*service.name)?;
         let node = behind_router(chain);
         route::set_resolver_options(&mut action, chain, node);

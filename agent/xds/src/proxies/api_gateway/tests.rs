@@ -213,3 +213,13 @@ fn only_a_new_denial_drains_the_listener() {
         listener(json!([{"Filters": jwt, "Services": [{"Name": "web"}]}]))
     );
 }
+
+#[test]
+fn a_service_with_weight_0_gets_requests_only_if_all_have_it() {
+    for (other, wanted) in [(5, 1), (0, 2)] {
+        let services = json!([{"Name": "web", "Weight": other}, {"Name": "old", "Weight": 0}]);
+        let served = serve(&world(json!({}), json!([{"Services": services}])));
+        let clusters = routes(&served)[0]["route"]["weighted_clusters"].list("clusters");
+        assert_eq!(clusters.len(), wanted);
+    }
+}
