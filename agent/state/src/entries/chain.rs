@@ -104,7 +104,8 @@ struct Split {
 struct Resolver {
     is_default: bool,
     connect_timeout: Duration,
-    request_timeout: Duration,
+    /// Negative for no limit.
+    request_timeout_nanos: i64,
     target: String,
     failover: Option<Failover>,
     balancer: Option<Value>,

@@ -3,7 +3,8 @@
 mod gateways;
 
 use super::shape::Shape::{
-    self, Any, Bool, Duration, Float, Int, List, Map, Nanos, Object, Optional, Text, TextMap, Time,
+    self, Any, Bool, Duration, Float, Int, List, Map, Nanos, Object, Optional, Signed, Text,
+    TextMap, Time,
 };
 use super::shape::{Field, alias, always, given, shown};
 use super::{rate_limit, source_limit};
@@ -295,8 +296,8 @@ const SERVICE_ROUTER: &[Field] = &[
                     given("Namespace", Text),
                     given("Partition", Text),
                     given("PrefixRewrite", Text),
-                    given("RequestTimeout", Duration),
-                    given("IdleTimeout", Duration),
+                    given("RequestTimeout", Signed(&Duration)),
+                    given("IdleTimeout", Signed(&Duration)),
                     given("NumRetries", Int),
                     given("RetryOnConnectFailure", Bool),
                     given("RetryOnStatusCodes", List(&Int)),
@@ -395,7 +396,7 @@ const SERVICE_RESOLVER: &[Field] = &[
     ),
     given("Failover", Map(&FAILOVER)),
     given("ConnectTimeout", Duration),
-    given("RequestTimeout", Duration),
+    given("RequestTimeout", Signed(&Duration)),
     given("PrioritizeByLocality", LOCALITY),
     given("LoadBalancer", LOAD_BALANCER),
     META,

@@ -23,6 +23,8 @@ pub(super) enum Shape {
     Duration,
     /// As `Duration`, but shown in nanoseconds, as in Consul's JSON for some fields.
     Nanos,
+    /// A `Duration` or `Nanos` that may be negative.
+    Signed(&'static Shape),
     /// A timestamp (RFC 3339), stored as given.
     Time,
     /// A map of strings.
@@ -146,6 +148,18 @@ impl Shape {
         match (self, value) {
             (Shape::Any, value) => Ok(value),
             (Shape::Optional(of), value) => of.read(value, path, unknown),
+            (Shape::Signed(of), value) => {
+                let positive = match &value {
+                    Value::String(text) => text.strip_prefix('-').map(Value::from),
+                    other => (other.as_i64().filter(|n| *n < 0)).map(|n| n.unsigned_abs().into()),
+                };
+                let is_negative = positive.is_some();
+                Ok(match of.read(positive.unwrap_or(value), path, unknown)? {
+                    read if !is_negative || read == of.empty() => read,
+                    Value::String(text) => format!("-{text}").into(),
+                    nanos => nanos.as_i64().map_or(i64::MIN, |n| -n).into(),
+                })
+            }
             (Shape::Text | Shape::Time, Value::String(text)) => Ok(Value::String(text)),
             (Shape::Text, Value::Number(number)) => Ok(Value::String(number.to_string())),
             (Shape::Text | Shape::Time, _) => wrong("a string"),
@@ -217,6 +231,7 @@ impl Shape {
             Shape::Bool => Value::Bool(false),
             Shape::Int | Shape::Float | Shape::Nanos => Value::Number(0.into()),
             Shape::Duration => Value::String("0s".to_owned()),
+            Shape::Signed(of) => of.empty(),
             Shape::TextMap | Shape::Any | Shape::Optional(_) | Shape::List(_) | Shape::Map(_) => {
                 Value::Null
             }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use super::read::records;
+use super::read::{Timeout, records};
 use super::{Headers, LoadBalancer, MeshGateway, Read, Route, Subset, TransparentProxy};
 
 records! {
@@ -50,7 +50,7 @@ records! {
         target: String,
         failover: Failover,
         connect_timeout: Option<Duration>,
-        request_timeout: Option<Duration>,
+        request_timeout: Option<Timeout>,
     }
 
     pub(crate) struct Failover {

@@ -75,6 +75,23 @@ impl From<Millis> for Duration {
     }
 }
 
+/// The limit of a request. A negative duration turns it off.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Timeout {
+    After(Duration),
+    Never,
+}
+
+/// For Envoy, zero is no limit.
+impl From<Timeout> for Duration {
+    fn from(timeout: Timeout) -> Self {
+        match timeout {
+            Timeout::After(time) => time,
+            Timeout::Never => Self::ZERO,
+        }
+    }
+}
+
 impl<T> Deref for Flat<T> {
     type Target = T;
 
@@ -172,5 +189,16 @@ impl Read for Duration {
             other => other.as_f64().map(|ns| Duration::from_nanos(ns as u64)),
         };
         found.filter(|found| !found.is_zero())
+    }
+}
+
+impl Read for Timeout {
+    fn read(json: &Value) -> Option<Self> {
+        match json.as_str().is_some_and(|text| text.starts_with('-'))
+            || json.as_i64().is_some_and(|nanos| nanos < 0)
+        {
+            true => Some(Self::Never),
+            false => Duration::read(json).map(Self::After),
+        }
     }
 }

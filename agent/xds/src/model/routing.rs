@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use super::Entry;
-use super::read::{Flat, Pairs, records};
+use super::read::{Flat, Pairs, Timeout, records};
 
 records! {
     pub(crate) struct ServiceRouter {
@@ -56,8 +56,8 @@ records! {
     }
 
     pub(crate) struct Timeouts {
-        request_timeout: Option<Duration>,
-        idle_timeout: Option<Duration>,
+        request_timeout: Option<Timeout>,
+        idle_timeout: Option<Timeout>,
     }
 
     pub(crate) struct Retries {
@@ -83,7 +83,7 @@ records! {
     pub(crate) struct ServiceResolver {
         subsets: Pairs<Subset>,
         connect_timeout: Option<Duration>,
-        request_timeout: Option<Duration>,
+        request_timeout: Option<Timeout>,
         load_balancer: LoadBalancer,
     }
 

@@ -250,3 +250,25 @@ fn a_registration_can_make_mutual_tls_strict_but_not_permissive() {
         assert_eq!(served.warnings.is_empty(), own == "strict" || is_permissive);
     }
 }
+
+#[test]
+fn a_negative_timeout_turns_the_limit_off() {
+    let route =
+        json!({"Destination": {"Service": "db", "RequestTimeout": "-1s", "IdleTimeout": -1}});
+    let splits = json!([{"Weight": 50}, {"Weight": 50, "Service": "db"}]);
+    let mut world = World::default();
+    world
+        .http()
+        .entry(json!({"Kind": "service-resolver", "Name": "api", "RequestTimeout": "-1s"}))
+        .entry(json!({"Kind": "service-resolver", "Name": "db", "RequestTimeout": "1s"}))
+        .entry(json!({"Kind": "service-splitter", "Name": "api", "Splits": splits}))
+        .entry(json!({"Kind": "service-router", "Name": "api", "Routes": [route]}));
+    let upstream = json!({"DestinationName": "api", "LocalBindPort": 1});
+    let served = world.serve(&sidecar("web", json!({"Upstreams": [upstream]})));
+    let routes = served.get(Kind::Route, "api")["virtual_hosts"][0].list("routes");
+    let limits = [(0, "timeout"), (0, "idle_timeout"), (1, "timeout")];
+    assert_eq!(
+        limits.map(|(at, name)| routes[at]["route"].text(name)),
+        ["0s"; 3]
+    );
+}

@@ -103,7 +103,7 @@ impl Compiler<'_> {
         Ok(Box::new(Resolver {
             is_default: SAYS.iter().all(|name| entry.get(name).is_none()),
             connect_timeout,
-            request_timeout: time(entry, "RequestTimeout"),
+            request_timeout_nanos: signed_nanos(text(entry, "RequestTimeout")),
             target: id.to_owned(),
             failover: None,
             balancer: entry.get("LoadBalancer").cloned(),
@@ -216,4 +216,10 @@ impl Compiler<'_> {
 
 fn time(entry: &Value, name: &str) -> Duration {
     agent_types::duration::parse(text(entry, name)).unwrap_or_default()
+}
+
+fn signed_nanos(text: &str) -> i64 {
+    let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+    let time = agent_types::duration::parse(text).unwrap_or_default();
+    sign * i64::try_from(time.as_nanos()).unwrap_or(i64::MAX)
 }

@@ -64,7 +64,7 @@ fn show_node(node: &Node) -> Value {
             let Resolver {
                 is_default,
                 connect_timeout,
-                request_timeout,
+                request_timeout_nanos,
                 target,
                 failover,
                 balancer,
@@ -78,7 +78,10 @@ fn show_node(node: &Node) -> Value {
             let resolver = shown([
                 ("ConnectTimeout", time(*connect_timeout)),
                 ("Default", (*is_default).into()),
-                ("RequestTimeout", nanos(*request_timeout)),
+                (
+                    "RequestTimeout",
+                    json!(Some(request_timeout_nanos).filter(|nanos| **nanos != 0)),
+                ),
                 ("Target", target.as_str().into()),
                 ("Failover", failover.unwrap_or_default()),
             ]);
@@ -116,14 +119,6 @@ fn time(time: Duration) -> Value {
     match time {
         Duration::ZERO => Value::Null,
         time => duration::print(time).into(),
-    }
-}
-
-fn nanos(time: Duration) -> Value {
-    match u64::try_from(time.as_nanos()) {
-        Ok(0) => Value::Null,
-        Ok(nanos) => nanos.into(),
-        Err(_) => u64::MAX.into(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Gateways, what they route, and their certificates.
 
 use super::super::shape::Shape::{
-    self, Any, Bool, Int, List, Nanos, Object, Optional, Text, TextMap, Time,
+    self, Any, Bool, Int, List, Nanos, Object, Optional, Signed, Text, TextMap, Time,
 };
 use super::super::shape::{Field, alias, always, given, shown};
 use super::{HEADERS, JWT, LIMITS, META, PASSIVE_HEALTH_CHECK, TEXTS};
@@ -60,8 +60,8 @@ const FILTERS: Shape = Object(&[
     given(
         "TimeoutFilter",
         Object(&[
-            always("RequestTimeout", Nanos),
-            always("IdleTimeout", Nanos),
+            always("RequestTimeout", Signed(&Nanos)),
+            always("IdleTimeout", Signed(&Nanos)),
         ]),
     ),
     given("JWT", JWT),
