@@ -93,6 +93,23 @@ fn the_ca_rotates_without_a_failed_request() {
 }
 
 #[test]
+fn sidecars_connect_with_tls_1_2_under_a_p384_ca() {
+    let mut mesh = Mesh::new();
+    let connect = json!({"ca_config": {"private_key_type": "ec", "private_key_bits": 384}});
+    let agent = mesh.start_agent(
+        "A",
+        json!({"server": true, "bootstrap": true, "connect": connect}),
+    );
+    agent.leaf("first");
+    assert_eq!(
+        agent.get("connect/ca/roots")["Roots"][0]["PrivateKeyBits"],
+        384
+    );
+    agent.entry(json!({"Kind": "mesh", "TLS": {"Incoming": {"TLSMaxVersion": "TLSv1_2"}}}));
+    services(&mesh, &agent, &agent);
+}
+
+#[test]
 fn the_leader_is_killed_without_a_failed_request() {
     let mut mesh = Mesh::new();
     let join = json!([mesh.cluster["A"].ip]);

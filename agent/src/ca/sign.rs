@@ -28,38 +28,30 @@ pub struct KeyAndCsr {
     pub csr: Vec<u8>,
 }
 
-/// Generates a private key of the same type as the root's, and a CSR with this URI.
+/// Generates a private key, and a CSR with this URI.
 ///
 /// # Errors
 /// When the URI is not valid in a certificate.
-pub fn request(name: &str, root: &CaRoot) -> Result<KeyAndCsr, Error> {
-    request_for(vec![uri(name)?], root)
+pub fn request(name: &str) -> Result<KeyAndCsr, Error> {
+    request_for(vec![uri(name)?])
 }
 
 /// Like [`request`], for an agent or an ingress gateway, whose certificate also contains DNS names and addresses.
 ///
 /// # Errors
 /// When a name is not valid in a certificate.
-pub fn request_of_agent(
-    name: &str,
-    dns: &[String],
-    ips: &[IpAddr],
-    root: &CaRoot,
-) -> Result<KeyAndCsr, Error> {
+pub fn request_of_agent(name: &str, dns: &[String], ips: &[IpAddr]) -> Result<KeyAndCsr, Error> {
     let mut names = vec![uri(name)?];
     for name in dns {
         names.push(SanType::DnsName(name.as_str().try_into()?));
     }
     names.extend(ips.iter().copied().map(SanType::IpAddress));
-    request_for(names, root)
+    request_for(names)
 }
 
-fn request_for(names: Vec<SanType>, root: &CaRoot) -> Result<KeyAndCsr, Error> {
-    let kind = match (root.private_key_type.as_str(), root.private_key_bits) {
-        ("ec", 384) => KeyKind::P384,
-        _ => KeyKind::P256,
-    };
-    let key = KeyPair::generate_for(algorithm(kind))?;
+fn request_for(names: Vec<SanType>) -> Result<KeyAndCsr, Error> {
+    // Whatever the root's key is: with TLS 1.2, Envoy accepts no other curve.
+    let key = KeyPair::generate_for(algorithm(KeyKind::P256))?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.subject_alt_names = names;

@@ -70,7 +70,7 @@ impl TestCa {
     fn leaf(&self, service: &str, now: u64) -> Signed {
         let root = self.root();
         let domain = spiffe::trust_domain(Uuid::from_u128(5));
-        let requested = request(&spiffe::of_service(&domain, "dc1", service), &root).unwrap();
+        let requested = request(&spiffe::of_service(&domain, "dc1", service)).unwrap();
         sign(&requested.csr, &root, &domain, SCOPE, TTL, (now, 7)).unwrap()
     }
 }
@@ -141,7 +141,7 @@ fn requests_for_other_names_are_refused() {
     let root = ca.root();
     let domain = spiffe::trust_domain(Uuid::from_u128(5));
     let ask = |name: &str| {
-        let csr = request(name, &root).unwrap().csr;
+        let csr = request(name).unwrap().csr;
         match sign(&csr, &root, &domain, SCOPE, TTL, (NOW, 7)) {
             Err(Error::Request(why)) => why,
             other => panic!("{name}: {other:?}"),
@@ -153,7 +153,7 @@ fn requests_for_other_names_are_refused() {
     assert!(ask(&spiffe::of_service(&domain, "dc2", "web")).contains("different datacenter"));
     assert!(ask("spiffe://x.consul/agent/server/dc/dc1").contains("must be a service or agent ID"));
     assert!(ask("https://example.org/").contains("must be a service or agent ID"));
-    let mut csr = request(&spiffe::of_service(&domain, "dc1", "web"), &root)
+    let mut csr = request(&spiffe::of_service(&domain, "dc1", "web"))
         .unwrap()
         .csr;
     let signed = |csr: &[u8]| sign(csr, &root, &domain, SCOPE, TTL, (NOW, 7));
@@ -173,7 +173,7 @@ fn agent_certificate_has_its_id_and_no_server_names() {
     let ask = |dns: &[&str]| {
         let dns: Vec<String> = dns.iter().map(|&name| name.to_owned()).collect();
         let ips = [[10, 0, 0, 1].into()];
-        let csr = request_of_agent(&id, &dns, &ips, &root).unwrap().csr;
+        let csr = request_of_agent(&id, &dns, &ips).unwrap().csr;
         assert_eq!(subject_of(&csr), Some(Subject::Agent("D".into())));
         sign(&csr, &root, &domain, SCOPE, TTL, (NOW, 7))
     };
@@ -194,7 +194,7 @@ fn agent_certificate_has_its_id_and_no_server_names() {
     assert!(refused.contains("at most 64"), "{refused}");
     // A service's certificate has one name.
     let web = spiffe::of_service(&domain, "dc1", "web");
-    let csr = request_of_agent(&web, &["localhost".into()], &[], &root)
+    let csr = request_of_agent(&web, &["localhost".into()], &[])
         .unwrap()
         .csr;
     let refused = sign(&csr, &root, &domain, SCOPE, TTL, (NOW, 7)).unwrap_err();
@@ -214,9 +214,7 @@ fn ingress_gateways_get_host_names_but_not_those_of_servers_or_services() {
     };
     let ask = |host: &str| {
         let id = spiffe::of_service(&domain, "dc1", "edge");
-        let csr = request_of_agent(&id, &[host.to_owned()], &[], &root)
-            .unwrap()
-            .csr;
+        let csr = request_of_agent(&id, &[host.to_owned()], &[]).unwrap().csr;
         sign(&csr, &root, &domain, scope, TTL, (NOW, 7)).is_ok()
     };
     for host in [

@@ -71,7 +71,7 @@ impl Datacenters {
         let domain = spiffe::trust_domain(PRIMARY);
         let root = self.secondary.root();
         let name = spiffe::of_service(&domain, "dc2", "web");
-        let requested = request(&name, &root).unwrap();
+        let requested = request(&name).unwrap();
         let settings = current(&self.secondary.store).unwrap();
         let scope = SigningScope {
             is_ingress: false,
@@ -247,7 +247,7 @@ fn invalid_requests_for_an_intermediate_are_refused() {
         signed.unwrap_err().to_string()
     };
     let web = spiffe::of_service(&spiffe::trust_domain(PRIMARY), "dc2", "web");
-    let web = request(&web, &datacenters.primary.root()).unwrap();
+    let web = request(&web).unwrap();
     for csr in [&web.csr, &{
         let elsewhere = CaRoots {
             cluster_id: Some(Uuid::from_u128(7)),

@@ -16,7 +16,7 @@ pub(super) fn leaf(store: &Store, service: &str) -> Result<(SharedLeaf, bool), N
     let root = store.ca_roots().iter().find(|root| root.active);
     let root = root.ok_or(ca::Error::Uninitialized)?;
     let name = spiffe::of_service(&spiffe::trust_domain(CLUSTER), "dc1", service);
-    let requested = ca::request(&name, root)?;
+    let requested = ca::request(&name)?;
     let now = Env::real().clock.unix_ms();
     let place = ca::SigningScope {
         is_ingress: false,

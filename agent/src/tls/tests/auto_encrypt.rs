@@ -64,7 +64,7 @@ impl Mesh {
         let dns: Vec<String> = dns.iter().map(|&name| name.to_owned()).collect();
         let name = spiffe::of_agent(&self.domain, "dc1", "D");
         let ips: [IpAddr; 1] = [[127, 0, 0, 1].into()];
-        ca::request_of_agent(&name, &dns, &ips, &self.root).unwrap()
+        ca::request_of_agent(&name, &dns, &ips).unwrap()
     }
 }
 
@@ -99,7 +99,7 @@ async fn agents_of_the_mesh_are_accepted_but_not_as_servers() {
 
     // Certificates of services have the same root, and agents of another trust domain may have it too.
     let web = spiffe::of_service(&mesh.domain, "dc1", "web");
-    mesh.issue_to(&client, &ca::request(&web, &mesh.root).unwrap());
+    mesh.issue_to(&client, &ca::request(&web).unwrap());
     let refused = connect(&server, &client).await.unwrap_err();
     assert!(
         refused.contains("ApplicationVerificationFailure"),

@@ -221,12 +221,12 @@ impl Node {
                 &fresh
             }
         };
-        let (Some(cluster_id), Some(root)) = (roots.cluster_id, roots.active()) else {
+        let Some(cluster_id) = roots.active().and(roots.cluster_id) else {
             return Err(ca::Error::Uninitialized.into());
         };
         let domain = spiffe::trust_domain(cluster_id);
         let name = spiffe::of_service(&domain, &self.inner.config.datacenter, service);
-        let requested = ca::request_of_agent(&name, hosts, &[], root)?;
+        let requested = ca::request_of_agent(&name, hosts, &[])?;
         Ok((requested.private_key, self.sign_csr(requested.csr).await?))
     }
 

@@ -151,7 +151,7 @@ async fn request_certificate(
 }
 
 fn signing_request(node: &Node, roots: &CaRoots) -> Result<ca::KeyAndCsr, ca::Error> {
-    let (Some(cluster_id), Some(root)) = (roots.cluster_id, roots.active()) else {
+    let Some(cluster_id) = roots.active().and(roots.cluster_id) else {
         return Err(ca::Error::Uninitialized);
     };
     let config = &node.inner.config;
@@ -166,7 +166,7 @@ fn signing_request(node: &Node, roots: &CaRoots) -> Result<ca::KeyAndCsr, ca::Er
     ips.extend(&auto.ip_san);
     let trust_domain = spiffe::trust_domain(cluster_id);
     let name = spiffe::of_agent(&trust_domain, datacenter, &config.node_name);
-    ca::request_of_agent(&name, &dns, &ips, root)
+    ca::request_of_agent(&name, &dns, &ips)
 }
 
 /// Waits until a certificate must be renewed: before it expires, or when the CA root has changed.
