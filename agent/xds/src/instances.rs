@@ -1,6 +1,6 @@
 //! Instances of a service, reduced to what Envoy needs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::model::{Proxy, Read as _};
@@ -68,8 +68,8 @@ pub(crate) struct Shape {
     pub(crate) with_host_names: Vec<Instance>,
     /// ClusterIPs on Kubernetes.
     pub(crate) virtual_ips: BTreeSet<IpAddr>,
-    /// Addresses of the instances that may be dialed directly.
-    pub(crate) direct_ips: BTreeSet<IpAddr>,
+    /// Addresses of the instances that may be dialed directly, with the index of their registration.
+    pub(crate) direct_ips: BTreeMap<IpAddr, u64>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -111,8 +111,11 @@ impl Instances {
                 let cluster_ip = row.service.tagged_addresses.get(CLUSTER_IP);
                 let cluster_ip = cluster_ip.and_then(|ip| ip.address.parse::<IpAddr>().ok());
                 shape.virtual_ips.extend(cluster_ip);
-                if selection.is_dialed_directly || is_dialed_directly(row) {
-                    shape.direct_ips.extend(instance.lan.0.parse::<IpAddr>());
+                if (selection.is_dialed_directly || is_dialed_directly(row))
+                    && let Ok(ip) = instance.lan.0.parse()
+                {
+                    let newest = shape.direct_ips.entry(ip).or_default();
+                    *newest = row.service.modify_index.max(*newest);
                 }
             }
             all.push(instance);

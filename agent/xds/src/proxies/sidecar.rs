@@ -206,22 +206,25 @@ fn prepend_filter(chain: &mut Value, filter: Value) {
 /// Adds a listener that passes one path to the application, without TLS and intentions.
 fn add_exposed_path(builder: &mut Builder<'_>, path: &ExposedPath) {
     let (port, local_port) = (path.listener_port, path.local_path_port);
-    if port == 0 || local_port == 0 {
+    let has_socket = builder.proxy.local_service_socket_path.is_some();
+    if port == 0 || local_port == 0 && !has_socket {
         let path = &path.path;
         return builder.view.warn(format!(
             "the path {path:?} is not exposed: set its ListenerPort and LocalPathPort"
         ));
     }
-    let (protocol, cluster) = match Protocol::parse(&path.protocol).is_http2() {
-        true => (
-            Protocol::Http2,
-            format!("exposed_cluster_{local_port}_http2"),
-        ),
-        false => (Protocol::Http, format!("exposed_cluster_{local_port}")),
-    };
+    let is_of_service = local_port == 0 || local_port == builder.proxy.local_service_port;
+    let is_http2 = |protocol: &str| Protocol::parse(protocol).is_http2();
+    let (protocol, suffix) =
+        match is_http2(&path.protocol) || is_of_service && is_http2(&builder.settings().protocol) {
+            true => (Protocol::Http2, "_http2"),
+            false => (Protocol::Http, ""),
+        };
+    let cluster = format!("exposed_cluster_{local_port}{suffix}");
+    let other_port = (!is_of_service).then_some(local_port);
     builder.add(
         Kind::Cluster,
-        local_cluster(builder, &cluster, Some(local_port), protocol),
+        local_cluster(builder, &cluster, other_port, protocol),
     );
 
     let letters = path

@@ -3,7 +3,7 @@
 //! Its upstreams are the services that intentions let it connect to. The address that the application has dialed selects one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use crate::encode::Kind;
 use crate::facts::Need;
 use crate::fields::{Fields as _, extend};
 use crate::instances::{Network, Selection, Source};
-use crate::model::{Action, Chain, Destination, Read as _, ServiceDefaults, Upstream};
+use crate::model::{Action, Chain, Destination, Read as _, ServiceDefaults, Target, Upstream};
 use crate::parts::listener::{self, Direction};
 use crate::parts::{Protocol, cluster, mistakes, route, single_address};
 use agent_state::entries::intentions::ANY;
@@ -42,7 +42,7 @@ pub(super) fn add(builder: &mut Builder<'_>) {
     if !builder.view.is_complete() {
         return;
     }
-    let mut chains = Chains::default();
+    let (mut chains, mut targets) = (Chains::default(), Vec::new());
     for upstream in &upstreams {
         let defaults = builder
             .view
@@ -51,8 +51,14 @@ pub(super) fn add(builder: &mut Builder<'_>) {
             add_destination(builder, upstream, &destination, &mut chains);
         } else if let Some(chain) = builder.chain_of(upstream) {
             add_service(builder, upstream, chain, &mut chains);
+            targets.extend(
+                chain
+                    .resolvers()
+                    .flat_map(|resolver| chain.targets_of(resolver)),
+            );
         }
     }
+    add_dialed_directly(builder, &targets, &mut chains);
     let is_open = !builder.mesh.transparent_proxy.mesh_destinations_only;
     let default_chain = is_open.then(|| {
         let mut cluster = cluster::new(ORIGINAL_DESTINATION, None::<Duration>, Protocol::Tcp);
@@ -66,19 +72,41 @@ pub(super) fn add(builder: &mut Builder<'_>) {
         .into_iter()
         .chain(chains.tls_inspector());
     let filters: Vec<Value> = filters.collect();
-    let (address, chains) = (
-        ("127.0.0.1", port.map_or(PORT, u32::from)),
-        chains.finish(builder),
-    );
-    let mut listener = builder.listener("outbound_listener", address, Direction::Outbound, chains);
-    if listener["filter_chains"] == json!([{"filters": []}]) && is_open {
-        listener["filter_chains"] = json!([]);
+    let (port, chains) = (port.map_or(PORT, u32::from), chains.finish(builder));
+    for host in ["127.0.0.1"]
+        .into_iter()
+        .chain(has_ipv6(builder).then_some("::1"))
+    {
+        let mut listener = builder.listener(
+            "outbound_listener",
+            (host, port),
+            Direction::Outbound,
+            chains.clone(),
+        );
+        if chains.is_empty() && is_open {
+            listener["filter_chains"] = json!([]);
+        }
+        extend(
+            &mut listener,
+            json!({"listener_filters": filters, "default_filter_chain": default_chain}),
+        );
+        builder.add(Kind::Listener, listener);
     }
-    extend(
-        &mut listener,
-        json!({"listener_filters": filters, "default_filter_chain": default_chain}),
-    );
-    builder.add(Kind::Listener, listener);
+}
+
+/// Whether the proxy's machine is known to have IPv6. Without it, Envoy would reject a listener on `::1`.
+fn has_ipv6(builder: &Builder<'_>) -> bool {
+    let service = builder.service;
+    let tagged = service
+        .tagged_addresses
+        .get("lan_ipv6")
+        .map(|one| &one.address);
+    let mut own = [&service.address]
+        .into_iter()
+        .chain(tagged)
+        .chain(&builder.settings().bind_address);
+    own.any(|host| listener::exact_host(host).parse::<Ipv6Addr>().is_ok())
+        || service.address.is_empty() && builder.agent.address.is_ipv6()
 }
 
 /// The upstreams by intentions, with their settings from the registration and from central configuration.
@@ -132,21 +160,35 @@ fn add_service(builder: &mut Builder<'_>, upstream: &Upstream, chain: &Chain, ch
         let filter = builder.chain_filter(service, chain);
         chains.by_address.push((addresses, filter));
     }
-    let targets = chain
-        .resolvers()
-        .flat_map(|resolver| chain.targets_of(resolver));
-    for target in targets.filter(|target| target.datacenter == datacenter) {
+}
+
+/// Adds the instances that may be dialed by their own address. An instance that is gone may still be registered with an
+/// address that another one has by now, so the newest registration gets it.
+fn add_dialed_directly(builder: &mut Builder<'_>, targets: &[&Target], chains: &mut Chains) {
+    let (view, datacenter) = (builder.view, builder.datacenter());
+    let local = targets
+        .iter()
+        .filter(|target| target.datacenter == datacenter);
+    let found: Vec<_> = local
+        .filter_map(|target| {
+            let instances = view.instances(&Selection {
+                is_dialed_directly: target.transparent_proxy.dialed_directly,
+                ..Selection::new(Source::Mesh, &target.service, datacenter)
+            })?;
+            Some((target, &instances.shape.direct_ips))
+        })
+        .collect();
+    let mut newest: BTreeMap<&IpAddr, &u64> = BTreeMap::new();
+    for (ip, index) in found.iter().flat_map(|(_, ips)| *ips) {
+        newest
+            .entry(ip)
+            .and_modify(|old| *old = index.max(old))
+            .or_insert(index);
+    }
+    for (target, ips) in &found {
         let service = &target.service;
-        let found = builder.view.instances(&Selection {
-            is_dialed_directly: target.transparent_proxy.dialed_directly,
-            ..Selection::new(Source::Mesh, service, datacenter)
-        });
-        let addresses = chains.take(
-            found
-                .into_iter()
-                .flat_map(|found| &found.shape.direct_ips)
-                .copied(),
-        );
+        let own = ips.iter().filter(|(ip, index)| newest[ip] == *index);
+        let addresses = chains.take(own.map(|(ip, _)| *ip));
         if addresses.is_empty() {
             continue;
         }

@@ -272,3 +272,67 @@ fn a_negative_timeout_turns_the_limit_off() {
         ["0s"; 3]
     );
 }
+
+#[test]
+fn a_transparent_proxy_with_an_ipv6_address_listens_on_both_loopback_addresses() {
+    let mut web = sidecar("web", json!({"Mode": "transparent"}));
+    let outbound = |web: &agent_state::Service| {
+        let served = World::default().serve(web);
+        let names = served.names(Kind::Listener).into_iter();
+        names
+            .filter_map(|name| Some(name.strip_prefix("outbound_listener:")?.to_owned()))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(outbound(&web), ["127.0.0.1:15001"]);
+    web.address = "fd00::1".to_owned();
+    assert_eq!(outbound(&web), ["127.0.0.1:15001", "::1:15001"]);
+}
+
+#[test]
+fn an_address_that_is_dialed_directly_leads_to_its_newest_instance() {
+    for (indexes, newest) in [([1, 2], "passthrough~b."), ([2, 1], "passthrough~a.")] {
+        let mut world = World::default();
+        for (name, modify_index) in ["a", "b"].into_iter().zip(indexes) {
+            let mut instance = sidecar(name, json!({"TransparentProxy": {"DialedDirectly": true}}));
+            instance.modify_index = modify_index;
+            world.instance(
+                "dc1",
+                "10.0.1.1",
+                instance,
+                agent_state::CheckStatus::Passing,
+            );
+        }
+        let served = world.serve(&sidecar("web", json!({"Mode": "transparent"})));
+        assert!(
+            served
+                .get(Kind::Cluster, "passthrough")
+                .text("name")
+                .starts_with(newest)
+        );
+    }
+}
+
+#[test]
+fn an_exposed_path_of_the_service_itself_has_its_protocol_and_socket() {
+    let path =
+        |port: u16, local: u16| json!({"Path": "/", "ListenerPort": port, "LocalPathPort": local});
+    let proxy = json!({"Config": {"protocol": "grpc"}, "Expose": {"Paths": [path(1, 8080), path(2, 9090)]}});
+    let served = World::default().serve(&sidecar("web", proxy));
+    let is_http2 = |port: &str| {
+        served
+            .get(Kind::Cluster, &format!("exposed_cluster_{port}"))
+            .to_string()
+            .contains("http2_protocol")
+    };
+    assert_eq!(["8080", "9090"].map(is_http2), [true, false]);
+
+    let proxy = json!({"LocalServiceSocketPath": "/run/web", "Expose": {"Paths": [path(1, 0), path(2, 9090)]}});
+    let served = World::default().serve(&sidecar("web", proxy));
+    let has_socket = |port: &str| {
+        served
+            .get(Kind::Cluster, &format!("exposed_cluster_{port}"))
+            .to_string()
+            .contains("/run/web")
+    };
+    assert_eq!(["0", "9090"].map(has_socket), [true, false]);
+}
