@@ -82,6 +82,20 @@ fn an_api_gateway_routes_connections_and_requests() {
         assert_eq!(timed_out.status, 504);
     }
 
+    if unless_consul("skips the router of a service") {
+        let to_shop = |http: Value, rewrite: &str| json!({"Match": {"HTTP": http}, "Destination": {"Service": "shop", "PrefixRewrite": rewrite}});
+        agent.entry(json!({"Kind": "service-router", "Name": "api", "Routes": [
+            to_shop(json!({"PathRegex": "/.*\\.css"}), ""),
+            to_shop(json!({"PathExact": "/cart", "CaseInsensitive": true}), "/basket"),
+        ]}));
+        web.wait_for("/v1/a.css", "shop");
+        assert_eq!(echo(&web, "/v1/a.css")["path"], "/old/a.css");
+        assert_eq!(web.outcome("/v1/a?b.css"), "api");
+        assert_eq!(echo(&web, "/Cart?to=api")["path"], "/basket?to=api");
+        assert_eq!(web.outcome("/cart/more?to=api"), "api");
+        assert_eq!(echo(&web, "/cart")["path"], "/cart");
+    }
+
     agent.intentions("shop", json!([{"Name": "edge", "Action": "deny"}]));
     web.wait_for("/", "403");
     wait_until("the status of the route says that it is served", || {

@@ -202,6 +202,11 @@ pub(crate) fn regex(pattern: &str) -> Value {
     json!({"regex": pattern})
 }
 
+/// Replaces what a pattern matches of the path by a text.
+pub(crate) fn regex_rewrite(pattern: &str, text: &str) -> Value {
+    json!({"pattern": regex(pattern), "substitution": text.replace('\\', "\\\\")})
+}
+
 /// Matchers for `Header` and `Methods` of a route or a permission.
 pub(crate) fn header_matchers(http: &HttpMatch) -> Vec<Value> {
     let headers = http.header.iter().map(|header| {

@@ -1,6 +1,7 @@
 //! An API gateway: the listeners of its `api-gateway` entry, with the routes that are bound to them.
 
 mod certificates;
+mod router;
 mod rules;
 
 #[cfg(test)]

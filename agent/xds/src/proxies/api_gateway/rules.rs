@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 
 use serde_json::{Value, json};
 
-use super::Chains;
+use super::{Chains, router};
 use crate::facts::View;
 use crate::fields::extend;
 use crate::model::{
-    Chain, Comparison, Condition, Filtering, GatewayRoute, Node, RoutedService, Rule,
+    Chain, Comparison, Condition, Filtering, GatewayRoute, Node, RouteStep, RoutedService, Rule,
 };
 use crate::parts::route::{self, SPLITS_TOTAL};
 
@@ -39,12 +39,19 @@ pub(super) fn routes(
                 ));
             }
             for condition in conditions {
+                let rank = Reverse(precedence(condition));
+                for step in router::routes(rule, chains).filter(|_| !denies) {
+                    if let Some(mut route) = forward(rule, condition, chains, Some(step)) {
+                        router::apply(&mut route, matcher(condition), &step.definition);
+                        routes.push((rank, route));
+                    }
+                }
                 let mut route = match denies {
                     true => respond(403),
-                    false => forward(rule, condition, chains).unwrap_or_else(|| respond(500)),
+                    false => forward(rule, condition, chains, None).unwrap_or_else(|| respond(500)),
                 };
                 route["match"] = matcher(condition);
-                routes.push((Reverse(precedence(condition)), route));
+                routes.push((rank, route));
             }
         }
     }
@@ -115,8 +122,14 @@ fn matcher(condition: &Condition) -> Value {
     matcher
 }
 
-/// The route to the services of a rule; `None` if it has none, or the chain of one cannot be read.
-fn forward(rule: &Rule, condition: &Condition, chains: &Chains<'_>) -> Option<Value> {
+/// The route to the services of a rule; `None` if it has none, or the chain of one cannot be read. `step` is a route of
+/// the router of its only service.
+fn forward(
+    rule: &Rule,
+    condition: &Condition,
+    chains: &Chains<'_>,
+    step: Option<&RouteStep>,
+) -> Option<Value> {
     let services = Some(rule.services.as_slice()).filter(|all| !all.is_empty())?;
     // Older versions stored 0 for a missing weight.
     let least = u32::from(services.iter().all(|service| service.weight == 0));
@@ -126,7 +139,7 @@ fn forward(rule: &Rule, condition: &Condition, chains: &Chains<'_>) -> Option<Va
     // An action has one timeout and one hash policy: those of the first service that has them.
     for service in services.iter().rev().filter(|one| weight(one) > 0.0) {
         let chain = chains.get(&*service.name)?;
-        let node = behind_router(chain);
+        let node = step.map_or_else(|| behind_router(chain), |step| chain.node(&step.next_node));
         route::set_resolver_options(&mut action, chain, node);
         for mut cluster in route::weighted_clusters(chain, node).into_iter().rev() {
             let split = cluster["weight"].as_f64()? / f64::from(SPLITS_TOTAL);
@@ -140,6 +153,11 @@ fn forward(rule: &Rule, condition: &Condition, chains: &Chains<'_>) -> Option<Va
     }
     clusters.reverse();
     action["weighted_clusters"] = json!({"clusters": clusters});
+
+    if let Some(destination) = step.map(|step| &step.definition.destination) {
+        route::set_timeouts(&mut action, &destination.timeouts);
+        route::set_retries(&mut action, &destination.retries);
+    }
 
     // Envoy has these filters for a route, and not for each of its clusters.
     let all = &rule.filtering.filters;
@@ -173,8 +191,8 @@ fn rewrite(condition: &Condition, path: &str) -> Value {
         return json!({"prefix_rewrite": path});
     }
     // Replacing `/api` by `/` must not make `//users` of `/api/users`.
-    let pattern = route::regex(&format!("^{}/?", regex_lite::escape(prefix)));
-    json!({"regex_rewrite": {"pattern": pattern, "substitution": path.replace('\\', "\\\\")}})
+    let pattern = format!("^{}/?", regex_lite::escape(prefix));
+    json!({"regex_rewrite": route::regex_rewrite(&pattern, path)})
 }
 
 /// Applies the header filters of a rule or a service.

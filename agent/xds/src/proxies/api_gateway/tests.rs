@@ -223,3 +223,31 @@ fn a_service_with_weight_0_gets_requests_only_if_all_have_it() {
         assert_eq!(clusters.len(), wanted);
     }
 }
+
+#[test]
+fn the_router_of_the_only_service_applies_within_the_matches_of_the_rule() {
+    let matches = json!([{"Path": {"Match": "prefix", "Value": "/a"}}]);
+    let mut world = world(
+        json!({}),
+        json!([{"Matches": matches, "Services": [{"Name": "web"}]}]),
+    );
+    let route =
+        json!({"Match": {"HTTP": {"PathPrefix": "/a/b"}}, "Destination": {"Service": "next"}});
+    let served =
+        serve(world.entry(json!({"Kind": "service-router", "Name": "web", "Routes": [route]})));
+    let seen = routes(&served).iter().map(|route| {
+        let (matcher, cluster) = (
+            &route["match"],
+            &route["route"]["weighted_clusters"]["clusters"][0],
+        );
+        [
+            matcher.text("prefix"),
+            matcher["headers"][0]["string_match"].text("prefix"),
+            &cluster.text("name")[..3],
+        ]
+    });
+    assert_eq!(
+        seen.collect::<Vec<_>>(),
+        [["/a", "/a/b", "nex"], ["/a", "", "web"]]
+    );
+}

@@ -1,0 +1,79 @@
+//! The routes of a service's router, within the matches of a rule of an `http-route`.
+
+use regex_lite::escape;
+use serde_json::{Value, json};
+
+use super::Chains;
+use crate::fields::Fields as _;
+use crate::model::{Route, RouteStep, Rule};
+use crate::parts::route;
+
+/// The routes of the router of a rule's only service, without the last one for all other requests.
+pub(super) fn routes<'a>(rule: &Rule, chains: &Chains<'a>) -> impl Iterator<Item = &'a RouteStep> {
+    let mut routes = Vec::new();
+    if let [only] = rule.services.as_slice()
+        && let Some(chain) = chains.get(&*only.name)
+    {
+        routes.extend(route::valid_routes(chain));
+        routes.pop();
+    }
+    routes.into_iter()
+}
+
+/// Completes the route of a rule: it matches what both the rule's matcher and the router's route match. A rewrite of the rule
+/// has precedence.
+pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
+    let (of_router, action) = (route::matcher(&route.r#match.http), &mut target["route"]);
+    let is_regex = |matcher: &Value| matcher.get("safe_regex").is_some();
+    if action.get("prefix_rewrite").is_none()
+        && action.get("regex_rewrite").is_none()
+        && let Some(text) = &route.destination.prefix_rewrite
+    {
+        action["regex_rewrite"] = route::regex_rewrite(&format!("^{}", pattern(&of_router)), text);
+    }
+    // A route matches one path. The other is matched as a header, which has the query, too: better not by an expression.
+    let (mut own, other) = match is_regex(&of_router) && !is_regex(&of_rule) {
+        false => (of_rule, of_router),
+        true => {
+            let fields = action.as_object_mut();
+            if let Some(Value::String(text)) =
+                fields.and_then(|all| all.shift_remove("prefix_rewrite"))
+            {
+                action["regex_rewrite"] =
+                    route::regex_rewrite(&format!("^{}", pattern(&of_rule)), &text);
+            }
+            (of_router, of_rule)
+        }
+    };
+    let path = match other.get("prefix") {
+        Some(prefix) => json!({"prefix": prefix, "ignore_case": other["case_sensitive"] == false}),
+        None => json!({"safe_regex": route::regex(&format!(r"(?:{})(\?.*)?", pattern(&other)))}),
+    };
+    route::append(
+        &mut own,
+        "headers",
+        json!({"name": ":path", "string_match": path}),
+    );
+    for list in ["headers", "query_parameters"] {
+        for item in other.list(list) {
+            route::append(&mut own, list, item.clone());
+        }
+    }
+    target["match"] = own;
+    route::change_headers(target, &route.destination.headers);
+}
+
+/// The path or prefix of a matcher as a regular expression that more can follow.
+fn pattern(matcher: &Value) -> String {
+    let Some(literal) = matcher["prefix"].as_str().or(matcher["path"].as_str()) else {
+        let whole = matcher["safe_regex"].text("regex");
+        let open = whole.strip_suffix('$').filter(|open| !open.ends_with('\\'));
+        return open.unwrap_or(whole).to_owned();
+    };
+    let flags = if matcher["case_sensitive"] == false {
+        "(?i)"
+    } else {
+        ""
+    };
+    format!("{flags}{}", escape(literal))
+}
