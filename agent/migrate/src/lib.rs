@@ -19,6 +19,7 @@ mod request;
 mod retry;
 mod side;
 mod tally;
+mod wildcards;
 
 pub use catalog::CatalogScope;
 pub use kind::{Kind, ParseKindsError};

@@ -13,7 +13,7 @@ use crate::read::{Listing, list};
 use crate::request::request;
 use crate::retry::{FIRST_PAUSE, LONGEST_PAUSE, OUTAGE_TIME_MAX};
 use crate::side::{ReadOnly, Refusal, Target};
-use crate::{Error, Kind, Observer, Omission, Tally, Validate};
+use crate::{Error, Kind, Observer, Omission, Tally, Validate, wildcards};
 
 /// How many objects are written at once.
 const WRITES_AT_ONCE: usize = 16;
@@ -51,6 +51,12 @@ impl Objects<'_> {
         let old = list(self.old, self.kind, self.scope).await?;
         let new = list(self.new.reader(), self.kind, self.scope).await?;
         let (old, new) = self.inventories(&old, &new).await?;
+        if self.kind == Kind::Intentions {
+            let entries: Vec<_> = old.objects.values().map(|object| &object.value).collect();
+            if let Some(warning) = wildcards::warning(&entries) {
+                self.observer.note(&warning);
+            }
+        }
         let comparison = compare(None, &old, &new);
         let mut planned = Tally {
             is_plan: true,

@@ -1,0 +1,66 @@
+//! Finds connections on which Consul's proxies may decide otherwise than ours. Pure.
+//!
+//! `* -> web` has precedence over `batch -> *`, also by Consul's documentation. But its proxies let the second one decide if it
+//! differs from the default policy.
+
+use serde_json::Value;
+
+use crate::object::text;
+
+const ANY: &str = "*";
+
+/// Most connections that the warning names.
+const NAMES_MAX: usize = 5;
+
+/// A warning about the connections for which two such intentions disagree, if `service-intentions` entries have any.
+pub(crate) fn warning(entries: &[&Value]) -> Option<String> {
+    let to_all = entries.iter().find(|entry| text(entry, "Name") == ANY)?;
+    let mut pairs = Vec::new();
+    for entry in entries.iter().filter(|entry| text(entry, "Name") != ANY) {
+        let from = |name: &str| sources(entry).find(|source| text(source, "Name") == name);
+        let Some(from_all) = from(ANY) else {
+            continue;
+        };
+        for source in sources(to_all) {
+            let name = text(source, "Name");
+            if text(source, "Action") != text(from_all, "Action") && from(name).is_none() {
+                pairs.push(format!("{name:?} -> {:?}", text(entry, "Name")));
+            }
+        }
+    }
+    let more = match pairs.len() {
+        0 => return None,
+        count if count > NAMES_MAX => format!(" and {} more", count - NAMES_MAX),
+        _ => String::new(),
+    };
+    pairs.truncate(NAMES_MAX);
+    Some(format!(
+        "Warning: intentions `* -> DESTINATION` and `SOURCE -> *` disagree on {}{more}. The first one decides here, but Consul's proxies may follow the second: add an intention for each pair",
+        pairs.join(", ")
+    ))
+}
+
+fn sources(entry: &Value) -> impl Iterator<Item = &Value> {
+    entry["Sources"].as_array().into_iter().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_pairs_that_disagree_and_have_no_intention_of_their_own_are_named() {
+        let source = |name: &str, action: &str| json!({"Name": name, "Action": action});
+        let to_all = json!({"Name": "*", "Sources": [source("batch", "allow"), source("own", "allow"), source("same", "deny"), source("*", "allow")]});
+        let web = json!({"Name": "web", "Sources": [source("*", "deny"), source("own", "deny")]});
+        let db = json!({"Name": "db", "Sources": [source("web", "deny")]});
+        let found = warning(&[&to_all, &web, &db]).unwrap();
+        assert!(
+            found.contains(r#"disagree on "batch" -> "web". "#),
+            "{found}"
+        );
+        assert_eq!(warning(&[&to_all, &db]), None);
+    }
+}
