@@ -8,6 +8,7 @@ pub mod binding;
 pub mod central_config;
 pub mod chain;
 pub mod consistency;
+pub mod envoy_syntax;
 pub mod gateways;
 pub mod intentions;
 mod kinds;
@@ -147,6 +148,7 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
         false => kind.only.to_owned(),
     };
     validation::fill_in(kind.name, &mut fields);
+    central_config::copy_protocol(&mut fields);
     if binding::status::has_status(kind.name) {
         // Programs write back what they have read.
         fields.insert("Status".to_owned(), serde_json::json!({"Conditions": null}));
@@ -170,6 +172,15 @@ fn find(name: &str) -> Result<&'static Kind, String> {
 /// Names of all kinds.
 pub fn kind_names() -> impl Iterator<Item = &'static str> {
     KINDS.iter().map(|kind| kind.name)
+}
+
+/// The fields of all kinds, as paths such as `Routes.*.Match.HTTP.Methods`. `*` is each item of a list or map.
+pub fn field_paths() -> Vec<(&'static str, String)> {
+    let of_kind = |kind: &'static Kind| {
+        let paths = Shape::Object(kind.fields).paths("").into_iter();
+        paths.map(|path| (kind.name, path))
+    };
+    KINDS.iter().flat_map(of_kind).collect()
 }
 
 /// Checks that a kind exists.
@@ -224,6 +235,7 @@ pub fn show_whole(entry: &ConfigEntry) -> Value {
     }
     // Older versions stored some entries without them.
     validation::fill_in(kind.name, &mut fields);
+    central_config::hide_protocol_copy(&mut fields);
     if let Value::Object(fields) = Shape::Object(kind.fields).show(Value::Object(fields)) {
         all.extend(fields);
     }

@@ -21,7 +21,7 @@ fn matches(rule: &Value, id: &str, path: &str) -> bool {
         "authenticated" => Regex::new(inner["principal_name"]["safe_regex"].text("regex"))
             .unwrap()
             .is_match(id),
-        "url_path" => path.starts_with(inner["path"].given("prefix").unwrap()),
+        "url_path" => path.starts_with(inner["path"]["prefix"].as_str().unwrap()),
         other => panic!("{other}"),
     }
 }
@@ -33,9 +33,8 @@ fn allow(rules: &Value, source: &str, path: &str) -> bool {
     );
     let id = format!("spiffe://td.consul/ns/default/dc/dc2/svc/{source}");
     let any = |list: &[Value]| list.iter().any(|rule| matches(rule, &id, path));
-    rules
-        .pairs("policies")
-        .any(|(_, policy)| any(policy.list("principals")) && any(policy.list("permissions")))
+    let mut policies = rules["policies"].as_object().into_iter().flatten();
+    policies.any(|(_, policy)| any(policy.list("principals")) && any(policy.list("permissions")))
 }
 
 fn of_route(route: &Value) -> &Value {
@@ -217,18 +216,24 @@ fn the_fallback_for_rejected_permissions_denies_only_their_source() {
 }
 
 #[test]
-fn an_http_intention_changes_no_listener() {
+fn an_http_intention_changes_the_routes_and_drains_only_the_chain_of_its_service() {
     let mut world = World::default();
-    let before = api(world.http());
-    let after = api(world.entry(to_api(json!([{"Name": "web", "Action": "deny"}]))));
-    let changed = after
-        .resources
-        .iter()
-        .filter(|(key, new)| before.resources[key] != **new);
-    assert_eq!(
-        changed.map(|((kind, _), _)| *kind).collect::<Vec<_>>(),
-        [Kind::Route]
+    let services = json!([{"Name": "api"}, {"Name": "db"}]);
+    world
+        .http()
+        .entry(json!({"Kind": "terminating-gateway", "Name": "exit", "Services": services}));
+    let exit = super::gateway("terminating-gateway", "exit", json!({}));
+    let before = world.serve(&exit);
+    let after = world
+        .entry(to_api(json!([{"Name": "web", "Action": "deny"}])))
+        .serve(&exit);
+    assert_ne!(
+        before.get(Kind::Route, "api"),
+        after.get(Kind::Route, "api")
     );
+    let [before, after] =
+        [&before, &after].map(|one| one.get(Kind::Listener, "").list("filter_chains"));
+    assert_eq!([0, 1].map(|at| before[at] == after[at]), [false, true]);
 }
 
 #[test]

@@ -53,6 +53,26 @@ fn each_chain_of_a_custom_public_listener_gets_tls_and_intentions() {
 }
 
 #[test]
+fn the_inline_routes_of_a_custom_public_listener_carry_the_intentions() {
+    let routes = json!({"virtualHosts": [{"name": "own", "domains": ["*"]}]});
+    let served = with_public_listener("http", json!({"routeConfig": routes}));
+    let manager =
+        &served.get(Kind::Listener, "own")["default_filter_chain"]["filters"][0]["typed_config"];
+    let config = served.get(Kind::Route, manager["rds"].text("route_config_name"));
+    assert_eq!(config["virtual_hosts"][0]["name"], "own");
+    let rules = &config["typed_per_filter_config"]["envoy.filters.http.rbac"]["rbac"]["rules"];
+    assert!(rules["policies"].is_object(), "{config}");
+
+    // They would replace the rules of the user's own filter.
+    let own = json!({"routeConfig": routes, "httpFilters": [{"name": "envoy.filters.http.rbac"}]});
+    assert!(
+        with_public_listener("http", own)
+            .names(Kind::Route)
+            .is_empty()
+    );
+}
+
+#[test]
 fn extensions_without_a_descriptor_are_passed_as_json() {
     let served = with_public_listener("http", Value::Null);
     let manager =
@@ -209,4 +229,110 @@ fn a_terminating_gateway_sends_no_plaintext_to_a_service_with_a_server_name() {
         .collect();
     assert_eq!(services, ["plain"]);
     served.assert_warns("set CAFile");
+}
+
+#[test]
+fn a_registration_can_make_mutual_tls_strict_but_not_permissive() {
+    for (own, central, is_permissive) in [
+        ("permissive", "", false),
+        ("permissive", "strict", false),
+        ("strict", "permissive", false),
+        ("permissive", "permissive", true),
+    ] {
+        let mut world = World::default();
+        world.entry(json!({"Kind": "service-defaults", "Name": "web", "MutualTLSMode": central}));
+        let served = world.serve(&sidecar(
+            "web",
+            json!({"Mode": "transparent", "MutualTLSMode": own}),
+        ));
+        let chains = served.get(Kind::Listener, "public").list("filter_chains");
+        assert_eq!(chains.len() > 1, is_permissive, "{own} {central}");
+        assert_eq!(served.warnings.is_empty(), own == "strict" || is_permissive);
+    }
+}
+
+#[test]
+fn a_negative_timeout_turns_the_limit_off() {
+    let route =
+        json!({"Destination": {"Service": "db", "RequestTimeout": "-1s", "IdleTimeout": -1}});
+    let splits = json!([{"Weight": 50}, {"Weight": 50, "Service": "db"}]);
+    let mut world = World::default();
+    world
+        .http()
+        .entry(json!({"Kind": "service-resolver", "Name": "api", "RequestTimeout": "-1s"}))
+        .entry(json!({"Kind": "service-resolver", "Name": "db", "RequestTimeout": "1s"}))
+        .entry(json!({"Kind": "service-splitter", "Name": "api", "Splits": splits}))
+        .entry(json!({"Kind": "service-router", "Name": "api", "Routes": [route]}));
+    let upstream = json!({"DestinationName": "api", "LocalBindPort": 1});
+    let served = world.serve(&sidecar("web", json!({"Upstreams": [upstream]})));
+    let routes = served.get(Kind::Route, "api")["virtual_hosts"][0].list("routes");
+    let limits = [(0, "timeout"), (0, "idle_timeout"), (1, "timeout")];
+    assert_eq!(
+        limits.map(|(at, name)| routes[at]["route"].text(name)),
+        ["0s"; 3]
+    );
+}
+
+#[test]
+fn a_transparent_proxy_with_an_ipv6_address_listens_on_both_loopback_addresses() {
+    let mut web = sidecar("web", json!({"Mode": "transparent"}));
+    let outbound = |web: &agent_state::Service| {
+        let served = World::default().serve(web);
+        let names = served.names(Kind::Listener).into_iter();
+        names
+            .filter_map(|name| Some(name.strip_prefix("outbound_listener:")?.to_owned()))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(outbound(&web), ["127.0.0.1:15001"]);
+    web.address = "fd00::1".to_owned();
+    assert_eq!(outbound(&web), ["127.0.0.1:15001", "::1:15001"]);
+}
+
+#[test]
+fn an_address_that_is_dialed_directly_leads_to_its_newest_instance() {
+    for (indexes, newest) in [([1, 2], "passthrough~b."), ([2, 1], "passthrough~a.")] {
+        let mut world = World::default();
+        for (name, modify_index) in ["a", "b"].into_iter().zip(indexes) {
+            let mut instance = sidecar(name, json!({"TransparentProxy": {"DialedDirectly": true}}));
+            instance.modify_index = modify_index;
+            world.instance(
+                "dc1",
+                "10.0.1.1",
+                instance,
+                agent_state::CheckStatus::Passing,
+            );
+        }
+        let served = world.serve(&sidecar("web", json!({"Mode": "transparent"})));
+        assert!(
+            served
+                .get(Kind::Cluster, "passthrough")
+                .text("name")
+                .starts_with(newest)
+        );
+    }
+}
+
+#[test]
+fn an_exposed_path_of_the_service_itself_has_its_protocol_and_socket() {
+    let path =
+        |port: u16, local: u16| json!({"Path": "/", "ListenerPort": port, "LocalPathPort": local});
+    let proxy = json!({"Config": {"protocol": "grpc"}, "Expose": {"Paths": [path(1, 8080), path(2, 9090)]}});
+    let served = World::default().serve(&sidecar("web", proxy));
+    let is_http2 = |port: &str| {
+        served
+            .get(Kind::Cluster, &format!("exposed_cluster_{port}"))
+            .to_string()
+            .contains("http2_protocol")
+    };
+    assert_eq!(["8080", "9090"].map(is_http2), [true, false]);
+
+    let proxy = json!({"LocalServiceSocketPath": "/run/web", "Expose": {"Paths": [path(1, 0), path(2, 9090)]}});
+    let served = World::default().serve(&sidecar("web", proxy));
+    let has_socket = |port: &str| {
+        served
+            .get(Kind::Cluster, &format!("exposed_cluster_{port}"))
+            .to_string()
+            .contains("/run/web")
+    };
+    assert_eq!(["0", "9090"].map(has_socket), [true, false]);
 }

@@ -74,7 +74,7 @@ fn weights_multiply_with_those_of_splitters_and_the_lowest_limit_applies() {
         .list("clusters")
         .iter();
     let weights: Vec<_> = clusters
-        .map(|one| (&one.text("name")[..3], one.number("weight").unwrap()))
+        .map(|one| (&one.text("name")[..3], one["weight"].as_u64().unwrap()))
         .collect();
     assert_eq!(
         weights,
@@ -148,11 +148,11 @@ fn a_route_with_its_own_certificate_is_served_only_with_it() {
 
 #[test]
 fn what_cannot_be_enforced_denies() {
-    let statuses = |world: &World| -> Vec<Option<u32>> {
+    let statuses = |world: &World| -> Vec<Option<u64>> {
         let served = serve(world);
         routes(&served)
             .iter()
-            .map(|route| route["direct_response"].number("status"))
+            .map(|route| route["direct_response"]["status"].as_u64())
             .collect()
     };
     let jwt = json!({"JWT": {"Providers": [{"Name": "p"}]}});
@@ -194,4 +194,60 @@ fn the_certificate_from_the_ca_has_a_limited_number_of_names() {
     let leaf = &served.get(Kind::Secret, "connect_leaf")["tls_certificate"]["certificate_chain"];
     assert_eq!(leaf.text("inline_string").matches(", ").count() + 1, 1024);
     served.assert_warns("use wildcards");
+}
+
+#[test]
+fn only_a_new_denial_drains_the_listener() {
+    let listener = |rules: Value| {
+        serve(&world(json!({}), rules))
+            .get(Kind::Listener, "")
+            .clone()
+    };
+    assert_eq!(
+        listener(to_web()),
+        listener(json!([{"Services": [{"Name": "api"}]}]))
+    );
+    let jwt = json!({"JWT": {"Providers": [{"Name": "p"}]}});
+    assert_ne!(
+        listener(to_web()),
+        listener(json!([{"Filters": jwt, "Services": [{"Name": "web"}]}]))
+    );
+}
+
+#[test]
+fn a_service_with_weight_0_gets_requests_only_if_all_have_it() {
+    for (other, wanted) in [(5, 1), (0, 2)] {
+        let services = json!([{"Name": "web", "Weight": other}, {"Name": "old", "Weight": 0}]);
+        let served = serve(&world(json!({}), json!([{"Services": services}])));
+        let clusters = routes(&served)[0]["route"]["weighted_clusters"].list("clusters");
+        assert_eq!(clusters.len(), wanted);
+    }
+}
+
+#[test]
+fn the_router_of_the_only_service_applies_within_the_matches_of_the_rule() {
+    let matches = json!([{"Path": {"Match": "prefix", "Value": "/a"}}]);
+    let mut world = world(
+        json!({}),
+        json!([{"Matches": matches, "Services": [{"Name": "web"}]}]),
+    );
+    let route =
+        json!({"Match": {"HTTP": {"PathPrefix": "/a/b"}}, "Destination": {"Service": "next"}});
+    let served =
+        serve(world.entry(json!({"Kind": "service-router", "Name": "web", "Routes": [route]})));
+    let seen = routes(&served).iter().map(|route| {
+        let (matcher, cluster) = (
+            &route["match"],
+            &route["route"]["weighted_clusters"]["clusters"][0],
+        );
+        [
+            matcher.text("prefix"),
+            matcher["headers"][0]["string_match"].text("prefix"),
+            &cluster.text("name")[..3],
+        ]
+    });
+    assert_eq!(
+        seen.collect::<Vec<_>>(),
+        [["/a", "/a/b", "nex"], ["/a", "", "web"]]
+    );
 }
