@@ -138,7 +138,7 @@ fn a_proxy_of_a_client_is_refused_rejects_and_is_cut_off_and_each_remedy_ends_th
         format!("agent troubleshoot proxy -envoy-admin-endpoint={ip}:19000 -upstream-envoy-id=api");
     let way = shell(&own, &way).stdout;
     assert!(
-        way.contains("already in use") && way.contains("ends at: listener"),
+        way.contains("Envoy has rejected") && way.contains("ends at: listener"),
         "{way}"
     );
 

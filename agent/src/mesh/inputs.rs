@@ -106,8 +106,11 @@ impl Inputs {
             {
                 changes.hidden.push(text.clone());
             }
+            // A new subscriber does not start with what a deleted token has read last.
+            let is_stale =
+                input.seen.is_none() && matches!(trouble, Some(Trouble::ReaderRefused(_)));
             input.trouble = trouble;
-            let Some(latest) = latest else {
+            let Some(latest) = latest.filter(|_| !is_stale) else {
                 is_missing |= matches!(**topic, Topic::Need(_));
                 continue;
             };

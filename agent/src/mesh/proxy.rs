@@ -168,7 +168,7 @@ impl Proxy {
         let (mut delay, mut missing_permissions) = (None, Vec::new());
         for trouble in self.inputs.troubles() {
             match trouble {
-                Trouble::Failing(text) => delay = Some(text.clone()),
+                Trouble::Failing(text) | Trouble::ReaderRefused(text) => delay = Some(text.clone()),
                 Trouble::Denied(text) | Trouble::AllHidden(text) => {
                     missing_permissions.push(text.clone())
                 }

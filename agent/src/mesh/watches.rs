@@ -65,6 +65,8 @@ pub(super) enum Audience {
 pub(super) enum Trouble {
     /// The last read has failed.
     Failing(Arc<str>),
+    /// The token of one subscriber was refused. The servers may have a newer answer for the others.
+    ReaderRefused(Arc<str>),
     Denied(Arc<str>),
     SomeHidden(Arc<str>),
     AllHidden(Arc<str>),
@@ -203,21 +205,24 @@ impl Watch {
                 None => continue,
                 Some(Ok(observation)) => {
                     (pauses, failures) = (PAUSES, 0);
+                    self.publish(observation);
                     let hidden = || self.topic.hidden(is_remote).map(Arc::from);
                     self.set_trouble(match reader.visibility() {
                         Visibility::All => None,
                         Visibility::Some => hidden().map(Trouble::SomeHidden),
                         Visibility::None => hidden().map(Trouble::AllHidden),
                     });
-                    self.publish(observation);
                     continue;
                 }
                 Some(Err(error)) => error,
             };
             let text = format!("cannot read {}: {error}", self.topic).into();
-            self.set_trouble(Some(match self.is_final(&error) {
-                true => Trouble::Denied(text),
-                false => Trouble::Failing(text),
+            self.set_trouble(Some(match error {
+                _ if self.is_final(&error) => Trouble::Denied(text),
+                Error::Denied(_) if self.audience == Audience::Shared => {
+                    Trouble::ReaderRefused(text)
+                }
+                _ => Trouble::Failing(text),
             }));
             if self.is_final(&error) || is_remote && !self.has_answer() {
                 self.publish_unavailable(&error.to_string());

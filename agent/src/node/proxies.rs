@@ -16,6 +16,7 @@ use jiff::Timestamp;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use super::limits::Operation;
 use super::{Error, Gauge, Node, Server};
 use crate::leader::peers::server_addr;
 use crate::local::Servers as _;
@@ -34,8 +35,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long a server keeps a report: two may be lost.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(100);
 
-/// Timeout of a request to one server.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of a request to one server. It is shorter than the diagnosis waits for the whole list.
+const ASK_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// What an agent knows about proxies.
 #[derive(Default)]
@@ -59,11 +60,12 @@ impl Node {
     /// If the token is unknown, or no server of 0.4.0 or later responds.
     pub async fn proxy_status(&self) -> Result<ProxyList, Error> {
         let request = || Request::Proxies { all_servers: true };
+        self.check_rate_limit(|| Operation::of_request(&request()))?;
         let answer = match (&self.remote_datacenter, &self.inner.server) {
             (None, Some(server)) => return self.gather_proxies(server).await,
-            (None, None) => self.ask_until_accepted(&request(), ASK_TIMEOUT * 2).await,
+            (None, None) => self.ask_until_accepted(&request(), ASK_TIMEOUT * 3).await,
             (Some(datacenter), _) => {
-                let deadline = Instant::now() + ASK_TIMEOUT * 3;
+                let deadline = Instant::now() + ASK_TIMEOUT * 5;
                 self.ask_datacenter(datacenter, request, deadline).await
             }
         };

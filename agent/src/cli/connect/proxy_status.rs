@@ -1,6 +1,5 @@
 //! `agent connect proxy-status`: each proxy of the datacenter, and whether it has its current configuration.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::{Parser, ValueEnum};
@@ -65,6 +64,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
+/// `proxies` are sorted by their state.
 fn print(proxies: &[ProxyStatus], now: Timestamp) -> String {
     let mut rows = vec![row([
         "Proxy",
@@ -77,15 +77,22 @@ fn print(proxies: &[ProxyStatus], now: Timestamp) -> String {
         "Cert expires",
     ])];
     let time = |time: Option<Timestamp>| time.map(|time| relative(time, now)).unwrap_or_default();
-    let mut counts: BTreeMap<ProxyState, usize> = BTreeMap::new();
+    let mut counts: Vec<(String, usize)> = Vec::new();
     let mut notes = String::new();
     for proxy in proxies {
-        *counts.entry(proxy.state).or_default() += 1;
+        let state = match proxy.state {
+            ProxyState::InSync if proxy.lacks_permission() => "lacks a permission".to_owned(),
+            state => state.to_string(),
+        };
+        match counts.last_mut() {
+            Some((last, count)) if *last == state => *count += 1,
+            _ => counts.push((state.clone(), 1)),
+        }
         let cells = [
             &proxy.id,
             &proxy.node,
             &proxy.service,
-            &proxy.state.to_string(),
+            &state,
             &time(proxy.since),
             &proxy.agent,
             &proxy.envoy_version,

@@ -14,6 +14,8 @@ use agent_types::spiffe::{self, Id, ServiceId};
 pub(super) struct Envoy {
     /// Whether it has a stream to its agent.
     pub(super) is_connected: bool,
+    /// Whether it has ever rejected a listener. It lists one only until the next update.
+    pub(super) has_rejected_listener: bool,
     pub(super) listeners: Vec<Listener>,
     /// The clusters that each route configuration leads to.
     pub(super) routes: BTreeMap<String, Vec<String>>,
@@ -169,13 +171,17 @@ impl Envoy {
         };
         let client = Client::new(endpoint).map_err(failed)?;
         let get = async |path: &str| client.get_json::<Value>(path).await.map_err(failed);
-        let stats = get(r"/stats?format=json&filter=control_plane.connected_state").await?;
+        let stat = async |name: &str| {
+            let found = get(&format!("/stats?format=json&filter={name}")).await?;
+            Ok::<_, Failure>(found["stats"][0]["value"].as_u64().unwrap_or(0))
+        };
         let (dump, hosts) = (
             get("/config_dump").await?,
             get("/clusters?format=json").await?,
         );
         Ok(Self {
-            is_connected: stats["stats"][0]["value"] == 1,
+            is_connected: stat("control_plane.connected_state").await? > 0,
+            has_rejected_listener: stat("listener_manager.lds.update_rejected").await? > 0,
             ..Self::parse(&dump, &hosts, &get("/certs").await?)
         })
     }
@@ -201,7 +207,6 @@ impl Envoy {
         });
         let (identity, certificate_expires_at) = leaves.next().unzip();
         Self {
-            is_connected: false,
             listeners: section("dynamic_listeners")
                 .filter_map(Listener::parse)
                 .collect(),
@@ -211,6 +216,7 @@ impl Envoy {
             clusters: clusters.collect(),
             identity,
             certificate_expires_at,
+            ..Self::default()
         }
     }
 }

@@ -190,6 +190,10 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
             _ if envoy.listeners.is_empty() => {
                 failed("Envoy has no configuration yet".to_owned(), SEE_STATUS)
             }
+            Upstream::Id(id) if envoy.has_rejected_listener => failed(
+                format!("there is none for {id}, and Envoy has rejected a listener"),
+                "If the upstream is registered, its port may be in use: 'agent connect proxy-status' shows the rejection.",
+            ),
             Upstream::Id(id) => failed(
                 format!("there is none for {id}"),
                 "Add the upstream to the registration of the sidecar, with a LocalBindPort. 'agent troubleshoot upstreams' lists the others.",

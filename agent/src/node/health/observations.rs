@@ -93,8 +93,7 @@ impl Node {
             history,
             node.look_up(Query::CaRoots),
             node.any_server_status(&members),
-            // A server waits as long for the others.
-            timeout(ASK_TIMEOUT * 3 / 2, node.proxy_status()),
+            timeout(ASK_TIMEOUT, node.proxy_status()),
         );
         let mut observations = ClusterObservations {
             cluster_id: match cluster_id {

@@ -96,9 +96,13 @@ function show(context, live, all, state) {
         { label: "Service", sort: (one) => one.Service, cell: (one) => link("services", one.Service) },
         { label: "Node", sort: (one) => one.Node, cell: (one) => link("nodes", one.Node) },
         { label: "Agent", sort: (one) => one.Agent, cell: (one) => one.Agent || UNKNOWN },
-        { label: "Envoy", sort: (one) => one.EnvoyVersion, cell: (one) => one.EnvoyVersion || UNKNOWN },
         {
-          label: "Certificate expires",
+          label: "Envoy",
+          sort: (one) => one.EnvoyVersion,
+          cell: (one) => h("span", { class: "unbroken" }, one.EnvoyVersion || UNKNOWN),
+        },
+        {
+          label: "Cert expires",
           sort: (one) => one.CertificateExpiresAt ?? "",
           cell: (one) => when(one.CertificateExpiresAt),
         },
@@ -108,8 +112,8 @@ function show(context, live, all, state) {
 }
 
 /** @param {ProxyStatus} proxy */
-function label({ State }) {
-  return State.replace("-", " ");
+function label({ State, MissingPermissions }) {
+  return State === "in-sync" && MissingPermissions.length > 0 ? "lacks a permission" : State.replace("-", " ");
 }
 
 /** @param {ProxyStatus} proxy */
