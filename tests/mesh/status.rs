@@ -261,6 +261,29 @@ fn any_server_lists_a_proxy_of_the_catalog_that_another_one_serves() {
 }
 
 #[test]
+fn a_proxy_is_behind_without_servers_but_not_without_another_datacenter() {
+    if !unless_consul(NO_STATUS) {
+        return;
+    }
+    let mut mesh = Mesh::new();
+    let server = mesh.start_server();
+    let settings = json!({"retry_join": [server.ip], "performance": {"rpc_hold_timeout": "50ms"}});
+    let client = mesh.start_agent("B", settings);
+    mesh.cluster["B"].wait_for_leader();
+    let mut sidecar = upstreams(&["api"]);
+    sidecar["Proxy"]["Upstreams"][0]["Datacenter"] = "nowhere".into();
+    let _web = mesh.instance(&client, "web", "web", sidecar);
+    let row = wait_for_state(&server, "web", "in-sync");
+    assert!(says(&row["Reason"], "nowhere"), "{row}");
+
+    mesh.cluster["A"].kill();
+    wait_for_gauge(&client, "xds.proxies.behind", 1);
+    mesh.start_server();
+    wait_for_gauge(&client, "xds.proxies.behind", 0);
+    wait_for_state(&server, "web", "in-sync");
+}
+
+#[test]
 #[ignore = "make test-all"]
 fn agents_of_the_last_release_leave_only_their_own_proxies_unknown() {
     if !unless_consul(NO_STATUS) {

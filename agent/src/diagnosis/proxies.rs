@@ -28,10 +28,7 @@ pub(super) fn problems(proxies: &[ProxyStatus]) -> impl Iterator<Item = Problem>
 fn cut_off(proxies: &[&ProxyStatus]) -> Option<Problem> {
     let first = proxies.first()?;
     let ProxyStatus { id, node, .. } = first;
-    let verbs = [
-        "gets no changes, such as new intentions",
-        "get no changes, such as new intentions",
-    ];
+    let verbs = ["may miss changes, such as new intentions"; 2];
     let steps = match first.state {
         ProxyState::Behind => vec![Step::manual(format!(
             "Run `agent status` on {}, which serves it, and repair what that reports. The proxy then catches up by itself.",

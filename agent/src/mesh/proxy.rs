@@ -62,6 +62,8 @@ pub(super) struct Proxy {
 pub(super) struct Findings {
     /// Why the configuration may not be the current one.
     pub(super) delay: Option<Arc<str>>,
+    /// What another datacenter does not tell.
+    pub(super) unreachable: Option<Arc<str>>,
     pub(super) missing_permissions: Vec<Arc<str>>,
     pub(super) certificate_expires_at: Option<Timestamp>,
 }
@@ -165,13 +167,14 @@ impl Proxy {
     }
 
     pub(super) fn findings(&self) -> Findings {
-        let (mut delay, mut missing_permissions) = (None, Vec::new());
+        let (mut delay, mut unreachable, mut missing_permissions) = (None, None, Vec::new());
         for trouble in self.inputs.troubles() {
             match trouble {
                 Trouble::Failing(text) | Trouble::ReaderRefused(text) => delay = Some(text.clone()),
                 Trouble::Denied(text) | Trouble::AllHidden(text) => {
                     missing_permissions.push(text.clone())
                 }
+                Trouble::Unreachable(text) => unreachable = Some(text.clone()),
                 // That may be intended.
                 Trouble::SomeHidden(_) => {}
             }
@@ -182,6 +185,7 @@ impl Proxy {
         let stalled = || self.stalled_since.map(|_| self.inputs.awaited().into());
         Findings {
             delay: delay.or_else(stalled),
+            unreachable,
             missing_permissions,
             certificate_expires_at: self.certificate_expires_at,
         }

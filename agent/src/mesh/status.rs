@@ -69,7 +69,8 @@ impl Recorder {
         if *is_acknowledged {
             status.certificate_expires_at = findings.certificate_expires_at;
         }
-        status.reason = findings.delay.as_deref().map(shorten).unwrap_or_default();
+        let reason = findings.delay.as_ref().or(findings.unreachable.as_ref());
+        status.reason = reason.map(|text| shorten(text)).unwrap_or_default();
         let missing = findings.missing_permissions.iter().take(PERMISSIONS_MAX);
         status.missing_permissions = missing.map(|text| shorten(text)).collect();
         let is_lacking = !status.missing_permissions.is_empty();

@@ -65,6 +65,8 @@ pub(super) enum Audience {
 pub(super) enum Trouble {
     /// The last read has failed.
     Failing(Arc<str>),
+    /// The same in another datacenter, which the configuration does not wait for.
+    Unreachable(Arc<str>),
     /// The token of one subscriber was refused. The servers may have a newer answer for the others.
     ReaderRefused(Arc<str>),
     Denied(Arc<str>),
@@ -222,6 +224,8 @@ impl Watch {
                 Error::Denied(_) if self.audience == Audience::Shared => {
                     Trouble::ReaderRefused(text)
                 }
+                Error::NoPath | Error::Unreachable => Trouble::Unreachable(text),
+                _ if is_remote => Trouble::Unreachable(text),
                 _ => Trouble::Failing(text),
             }));
             if self.is_final(&error) || is_remote && !self.has_answer() {

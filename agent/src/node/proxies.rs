@@ -44,9 +44,12 @@ pub(super) struct Proxies {
     streams: Mutex<Streams>,
     /// Notified when a stream opens or ends.
     changed: Notify,
-    /// On a server: the last report of each client, by node name, with the time of its arrival.
-    reports: Mutex<BTreeMap<String, (Instant, Arc<[ProxyStatus]>)>>,
+    /// On a server: the last report of each client, by node name.
+    reports: Mutex<BTreeMap<String, Report>>,
 }
+
+/// The proxies of a client, with the time of their arrival.
+type Report = (Instant, Arc<[ProxyStatus]>);
 
 /// A panic leaves no change half done.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -90,7 +90,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value }} proxies of {{ $labels.namespace }}/{{ $labels.cluster }} get no changes, such as new intentions'
+          summary: '{{ $value }} proxies of {{ $labels.namespace }}/{{ $labels.cluster }} may miss changes, such as new intentions'
           description: '`agent connect proxy-status` lists them. Start their Envoys, repair their connection to the gRPC port, or deregister them.'
       - alert: ConsulProxiesRejectConfig
         expr: sum by (namespace, cluster) (consul_xds_proxies_rejecting) > 0
