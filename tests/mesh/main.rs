@@ -5,6 +5,7 @@
 mod agents;
 mod api_gateway;
 mod chains;
+mod changes;
 mod common;
 mod faults;
 mod gateways;

@@ -187,6 +187,11 @@ impl Client {
         outcome(&self.get(path))
     }
 
+    /// The [outcome](Self::outcome) of a request that was sent.
+    pub fn outcome_of(result: &Result<Reply, String>) -> String {
+        outcome(result)
+    }
+
     /// Repeats a GET until it has this [outcome](Self::outcome), and returns the response if there is one.
     #[track_caller]
     pub fn wait_for(&self, path: &str, wanted: &str) -> Option<Reply> {

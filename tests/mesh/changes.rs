@@ -1,0 +1,105 @@
+//! Changes of a mesh that a seed draws, under steady requests.
+//!
+//! No request to a healthy, allowed upstream may fail, none that is denied may pass, and each proxy must end with what a
+//! fresh one gets. `SEEDS` seeds run (default 1), from `FIRST_SEED` on; `SEED=N` runs one. A seed fixes the changes and
+//! their order, but not their timing.
+
+mod config_dump;
+mod entries;
+mod traffic;
+mod world;
+
+use tests::Random;
+
+use crate::common::unless_consul;
+use world::World;
+
+#[derive(Debug, Clone, Copy)]
+enum Change {
+    Router,
+    Splitter,
+    Resolver,
+    Protocol,
+    Intentions,
+    /// A router that Envoy would reject, for another service of the gateway's listener.
+    Mistake,
+    Health,
+    HostName,
+    ReplaceInstance,
+    RotateCa,
+    RestartProxy,
+    RestartAgent,
+}
+
+/// How often a plan has each change. Those that start processes are rare, because they are slow.
+const CHANGES: [(Change, usize); 12] = [
+    (Change::Router, 4),
+    (Change::Splitter, 4),
+    (Change::Resolver, 8),
+    (Change::Protocol, 4),
+    (Change::Intentions, 4),
+    (Change::Mistake, 2),
+    (Change::Health, 4),
+    (Change::HostName, 4),
+    (Change::ReplaceInstance, 1),
+    (Change::RotateCa, 2),
+    (Change::RestartProxy, 3),
+    (Change::RestartAgent, 1),
+];
+
+/// Seed 0 has all kinds of changes. Each other one has about half of them twice as often, so that rare combinations occur.
+fn plan(seed: u64, random: &mut Random) -> Vec<Change> {
+    let mut plan = Vec::new();
+    for (change, count) in CHANGES {
+        let factor = if seed == 0 { 1 } else { 2 * random.below(2) };
+        for _ in 0..count * factor as usize {
+            plan.insert(random.below(plan.len() as u64 + 1) as usize, change);
+        }
+    }
+    plan
+}
+
+fn run(seed: u64) {
+    println!("seed {seed}: run it again with SEED={seed}");
+    let random = &mut Random::new(seed);
+    let plan = plan(seed, random);
+    let mut world = World::start(seed % 2 == 0);
+    for change in plan {
+        println!("{change:?}");
+        match change {
+            Change::Router => world.write(entries::router(random)),
+            Change::Splitter => world.write(entries::splitter(random)),
+            Change::Resolver => world.write(entries::resolver(random)),
+            Change::Protocol => world.write(entries::protocol(random)),
+            Change::Mistake => world.write(entries::mistake(random)),
+            Change::Intentions => world.change_intentions(random),
+            Change::Health => world.change_health(random),
+            Change::HostName => world.change_host_name(),
+            Change::ReplaceInstance => world.replace_instance(),
+            Change::RotateCa => world.rotate_ca(),
+            Change::RestartProxy => world.restart_proxy(random),
+            Change::RestartAgent => world.restart_agent(random),
+        }
+        // Without requests in between, the next change meets proxies that still apply this one.
+        world.traffic.wait_for(*random.pick(&[0, 0, 1, 5]));
+    }
+    world.finish();
+}
+
+#[test]
+fn random_changes_fail_no_request_and_leave_nothing_behind() {
+    if !unless_consul("fails requests during changes") {
+        return;
+    }
+    let number = |name: &str| Some(std::env::var(name).ok()?.parse::<u64>().expect("a number"));
+    let (first, count) = match number("SEED") {
+        Some(seed) => (seed, 1),
+        None => (
+            number("FIRST_SEED").unwrap_or(0),
+            number("SEEDS").unwrap_or(1),
+        ),
+    };
+    let fails = |seed: &u64| std::panic::catch_unwind(|| run(*seed)).is_err();
+    let failed: Vec<u64> = (first..first + count).filter(fails).collect();
+    assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
+}
