@@ -12,6 +12,7 @@ mod gateways;
 mod intentions;
 mod settings;
 mod sidecars;
+mod status;
 mod tokens;
 mod transparent;
 

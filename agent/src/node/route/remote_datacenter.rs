@@ -50,13 +50,14 @@ impl Node {
         deadline: Instant,
     ) -> Result<Answer, Error> {
         let (servers, forwarded) = self.next_servers(datacenter)?;
+        let sender = self.without_local_token();
         for server in servers {
             let request = Request::InDatacenter {
                 datacenter: datacenter.to_owned(),
                 forwarded,
                 request: Box::new(request()),
             };
-            let answered = self.try_ask(server, &request, deadline).await;
+            let answered = sender.try_ask(server, &request, deadline).await;
             if let Some(wan) = &self.inner.wan {
                 // A server without a leader may be cut off from the others.
                 let is_usable = !matches!(answered, None | Some(Response(Err(Error::NoLeader))));
@@ -206,6 +207,7 @@ impl Node {
                 node.keyring(op, own_only).await.map(Answer::Keyring)
             }
             Request::Status { catalog } => node.answer_status(catalog).await,
+            Request::Proxies { .. } => node.proxy_status().await.map(Answer::Proxies),
             Request::Fire(event) => node.fire(event).await.map(|()| Answer::Done),
             Request::Save { stale } => match node.save(stale).await {
                 Ok(saved) => self.hold_snapshot(saved),
@@ -257,6 +259,8 @@ pub(super) fn is_repeatable(request: &Request) -> bool {
         | Request::ReplicationStatus
         | Request::VerifyState
         | Request::Status { .. }
+        | Request::Proxies { .. }
+        | Request::ReportProxies { .. }
         | Request::Datacenters => true,
         Request::InDatacenter { request, .. } | Request::WithToken { request, .. } => {
             is_repeatable(request)

@@ -283,6 +283,19 @@ impl Node {
         }
     }
 
+    /// A handle for another datacenter, which does not know local tokens: the anonymous token takes their place.
+    pub(in crate::node) fn without_local_token(&self) -> Self {
+        let (Some(server), Caller::Token(secret)) = (&self.inner.server, &self.caller) else {
+            return self.clone();
+        };
+        let token = server.shared.load().acl().token_of(secret);
+        let now_ms = self.inner.env.clock.unix_ms();
+        match token.is_some_and(|token| token.local && !token.is_expired(now_ms)) {
+            true => self.with_caller(Caller::Token("".into())),
+            false => self.clone(),
+        }
+    }
+
     /// Wraps a request with the caller's token before it is sent to a server; `None` if it is sent as it is.
     pub(in crate::node) fn with_caller_token(&self, request: &Request) -> Option<Request> {
         match (&self.caller, request) {
@@ -669,7 +682,9 @@ impl Server {
             },
             // A snapshot contains all keys and tokens.
             Request::Save { .. } => need(Resource::Acl, "", Access::Write),
-            Request::UpdateCoordinate(node, _) => need(Resource::Node, node, Access::Write),
+            Request::UpdateCoordinate(node, _) | Request::ReportProxies { agent: node, .. } => {
+                need(Resource::Node, node, Access::Write)
+            }
             Request::Keyring { op, .. } => {
                 let access = match op {
                     KeyringOp::List => Access::Read,
@@ -698,6 +713,7 @@ impl Server {
             | Request::Release(_)
             | Request::Confirm(_)
             | Request::HasRoom
+            | Request::Proxies { .. }
             | Request::StateCheck { .. }
             | Request::Login(_)
             | Request::Oidc(_)
