@@ -158,7 +158,14 @@ fn a_denial_ends_an_open_stream_after_the_drain_time() {
     let _api = mesh.envoy(
         &agent,
         ip,
-        &["-sidecar-for", "api", "--", "--drain-time-s", "1"],
+        &[
+            "-sidecar-for",
+            "api",
+            "--",
+            "--drain-time-s",
+            "1",
+            "--disable-hot-restart",
+        ],
     );
     let mut sidecar = upstreams(&["api"]);
     sidecar["Proxy"]["Upstreams"][0]["Config"] = json!({"protocol": "tcp"});

@@ -10,15 +10,14 @@ use tests::{Client, ClientSession};
 
 use crate::common::wait_until;
 
-/// Bounds the load.
-const PAUSE: Duration = Duration::from_millis(5);
-
 /// Requests, and the outcomes that they may have.
 pub(super) struct Probe {
     pub(super) client: Client,
     pub(super) outcomes: &'static [&'static str],
     /// Whether every other request uses one connection that stays open.
     pub(super) keeps_connection: bool,
+    /// Between two requests. It bounds the load.
+    pub(super) pause: Duration,
 }
 
 /// Running probes, by name.
@@ -102,7 +101,7 @@ impl Probe {
                 state.failure.get_or_init(|| failure);
                 return;
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(self.pause);
         }
     }
 }

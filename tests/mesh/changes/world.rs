@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tests::{Api, Backend, Client, Envoy, Mesh, Random, eventually};
@@ -298,6 +299,7 @@ impl World {
             client: Client::to((self.ips[id], port).into()).host("api.ingress.consul"),
             outcomes,
             keeps_connection: outcomes == API,
+            pause: Duration::from_millis(8),
         };
         match id {
             "web" => vec![
@@ -332,6 +334,8 @@ impl World {
                     client: self.client_as(source, id),
                     outcomes,
                     keeps_connection: false,
+                    // Each request is a TLS handshake.
+                    pause: Duration::from_millis(40),
                 };
                 self.traffic.start(name, probe);
             }
