@@ -236,12 +236,9 @@ fn ingress_gateways_get_host_names_but_not_those_of_servers_or_services() {
 fn another_spelling_of_a_service_is_not_signed() {
     let root = TestCa::new(json!({})).root();
     let domain = spiffe::trust_domain(Uuid::from_u128(5));
-    let csr = request(
-        &format!("spiffe://{domain}/ns/default/dc/dc1/svc/%77eb"),
-        &root,
-    )
-    .unwrap()
-    .csr;
+    let csr = request(&format!("spiffe://{domain}/ns/default/dc/dc1/svc/%77eb"))
+        .unwrap()
+        .csr;
     let refused = sign(&csr, &root, &domain, SCOPE, TTL, (NOW, 7)).unwrap_err();
     assert!(refused.to_string().ends_with("/svc/web"), "{refused}");
 }

@@ -69,7 +69,6 @@ impl Datacenters {
     /// A certificate for a service in the secondary datacenter.
     fn leaf(&self, now: u64) -> Signed {
         let domain = spiffe::trust_domain(PRIMARY);
-        let root = self.secondary.root();
         let name = spiffe::of_service(&domain, "dc2", "web");
         let requested = request(&name).unwrap();
         let settings = current(&self.secondary.store).unwrap();

@@ -14,7 +14,7 @@ const CLUSTER: Uuid = Uuid::from_u128(5);
 pub(super) fn leaf(store: &Store, service: &str) -> Result<(SharedLeaf, bool), NodeError> {
     let config = ca::current(store)?;
     let root = store.ca_roots().iter().find(|root| root.active);
-    let root = root.ok_or(ca::Error::Uninitialized)?;
+    root.ok_or(ca::Error::Uninitialized)?;
     let name = spiffe::of_service(&spiffe::trust_domain(CLUSTER), "dc1", service);
     let requested = ca::request(&name)?;
     let now = Env::real().clock.unix_ms();
