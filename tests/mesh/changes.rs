@@ -63,7 +63,7 @@ fn run(seed: u64) {
     println!("seed {seed}: run it again with SEED={seed}");
     let random = &mut Random::new(seed);
     let plan = plan(seed, random);
-    let mut world = World::start(seed % 2 == 0);
+    let mut world = World::start(seed.is_multiple_of(2));
     for change in plan {
         println!("{change:?}");
         match change {
