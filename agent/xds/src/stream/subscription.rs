@@ -216,9 +216,12 @@ impl Subscription {
     /// Envoy may have applied all, some or none of a response that it rejects.
     fn reject(&mut self, kind: Kind, batch: &Batch, message: &str) -> Option<Rejection> {
         let Batch { resources, .. } = batch;
-        if self.is_wildcard && !resources.is_empty() {
-            for name in &batch.removed {
+        // Removals are repeated, unless they were rejected by themselves.
+        for name in batch.removed.iter().filter(|_| !resources.is_empty()) {
+            if self.is_wildcard {
                 self.slot(name).sent = Some(OUTDATED);
+            } else if let Some(slot) = self.slots.get_mut(name) {
+                slot.sent = None;
             }
         }
         let mut has_fallback = false;
