@@ -71,6 +71,12 @@ impl Slot {
         self.sent = self.sent.and(Some(OUTDATED));
     }
 
+    fn retry(&mut self) {
+        if self.trouble == Some(Trouble::Rejected) {
+            self.trouble = Some(Trouble::Suspected);
+        }
+    }
+
     /// Whether the proxy may have some version of the resource.
     pub(super) fn is_sent(&self) -> bool {
         self.sent.is_some_and(|version| version != ABSENT)
@@ -146,11 +152,7 @@ impl Subscription {
 
     /// Sends rejected resources again, unless a fallback has replaced them.
     pub(super) fn retry(&mut self) {
-        for slot in self.slots.values_mut() {
-            if slot.trouble == Some(Trouble::Rejected) {
-                slot.trouble = Some(Trouble::Suspected);
-            }
-        }
+        self.slots.values_mut().for_each(Slot::retry);
     }
 
     pub(super) fn slot(&mut self, name: &str) -> &mut Slot {
@@ -194,6 +196,8 @@ impl Subscription {
         for name in names {
             let slot = self.slot(name);
             (slot.is_subscribed, slot.sent) = (true, None);
+            // A new subscription gets a response, even one that was rejected before.
+            slot.retry();
         }
         let is_first = !std::mem::replace(&mut self.is_started, true);
         if matches!(kind, Kind::Cluster | Kind::Listener) {
