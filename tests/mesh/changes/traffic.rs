@@ -85,7 +85,9 @@ impl Probe {
         while !state.is_stopped.load(SeqCst) {
             let successes = state.successes.load(SeqCst);
             let (result, connection) = match &mut open {
-                Some(open) if successes.is_multiple_of(2) => (open.request("GET", "/", ""), "the open"),
+                Some(open) if successes.is_multiple_of(2) => {
+                    (open.request("GET", "/", ""), "the open")
+                }
                 _ => (self.client.get("/"), "a new"),
             };
             let outcome = Client::outcome_of(&result);
