@@ -391,6 +391,12 @@ impl Local {
         self.table().services.get(id).cloned()
     }
 
+    /// The token with which a service is written to the catalog.
+    pub fn token_of_service(&self, id: &str) -> Option<CatalogToken> {
+        let table = self.table();
+        Some(table.token_of_service(table.services.get(id)?))
+    }
+
     /// All checks by id.
     pub fn checks(&self) -> BTreeMap<String, LocalCheck> {
         self.table().checks.clone()
@@ -407,7 +413,7 @@ impl Local {
     }
 
     /// The checks that a proxy exposes, in the form of `Expose.Paths`.
-    pub fn exposed_checks(&self, proxy_id: &str) -> Vec<serde_json::Value> {
+    pub fn exposed_checks(&self, proxy_id: &str) -> Vec<agent_xds::ExposedPath> {
         self.table().exposed_checks(proxy_id)
     }
 

@@ -93,6 +93,46 @@ fn the_ca_rotates_without_a_failed_request() {
 }
 
 #[test]
+fn a_failover_is_added_and_removed_without_a_failed_request() {
+    if !unless_consul("switches before the new clusters are warm") {
+        return;
+    }
+    let mut mesh = Mesh::new();
+    let agent = mesh.start_server();
+    let [_api, web] = services(&mesh, &agent, &agent);
+    let wait_for_clusters = |count: u64| {
+        wait_until("the clusters have changed", || {
+            web.envoy.stat("^cluster_manager.active_clusters") == count
+        });
+    };
+    let before = web.envoy.stat("^cluster_manager.active_clusters");
+    under_traffic(&web.port(9000), || {
+        let failover = json!({"*": {"Service": "backup"}});
+        agent.entry(json!({"Kind": "service-resolver", "Name": "api", "Failover": failover}));
+        wait_for_clusters(before + 2);
+        agent.delete_entry("service-resolver", "api");
+        wait_for_clusters(before);
+    });
+}
+
+#[test]
+fn sidecars_connect_with_tls_1_2_under_a_p384_ca() {
+    let mut mesh = Mesh::new();
+    let connect = json!({"ca_config": {"private_key_type": "ec", "private_key_bits": 384}});
+    let agent = mesh.start_agent(
+        "A",
+        json!({"server": true, "bootstrap": true, "connect": connect}),
+    );
+    agent.leaf("first");
+    assert_eq!(
+        agent.get("connect/ca/roots")["Roots"][0]["PrivateKeyBits"],
+        384
+    );
+    agent.entry(json!({"Kind": "mesh", "TLS": {"Incoming": {"TLSMaxVersion": "TLSv1_2"}}}));
+    services(&mesh, &agent, &agent);
+}
+
+#[test]
 fn the_leader_is_killed_without_a_failed_request() {
     let mut mesh = Mesh::new();
     let join = json!([mesh.cluster["A"].ip]);

@@ -5,12 +5,14 @@
 mod agents;
 mod api_gateway;
 mod chains;
+mod changes;
 mod common;
 mod faults;
 mod gateways;
 mod intentions;
 mod settings;
 mod sidecars;
+mod status;
 mod tokens;
 mod transparent;
 

@@ -47,6 +47,8 @@ pub struct Resource {
     pub(crate) is_placeholder: bool,
     /// Whether it has the rules of intentions, whose changes wait for nothing else.
     pub(crate) has_intentions: bool,
+    /// Whether it is a cluster that consists of other clusters.
+    pub(crate) is_aggregate: bool,
     /// What is sent instead if Envoy rejects this resource.
     pub(crate) fallback: Option<Arc<Resource>>,
 }
@@ -149,6 +151,7 @@ impl Resource {
             bytes: bytes.into(),
             is_placeholder: false,
             has_intentions: false,
+            is_aggregate: false,
             fallback: None,
         }
     }
@@ -172,6 +175,7 @@ impl Encoder {
             Ok::<_, Error>(Resource {
                 version,
                 has_intentions: draft.has_intentions,
+                is_aggregate: json["cluster_type"]["name"] == "envoy.clusters.aggregate",
                 ..Resource::from_bytes(kind, name, message.encode_to_vec())
             })
         };
@@ -194,6 +198,11 @@ impl Encoder {
         // A panic leaves no change half done.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A name for a filter chain that changes with `content`. Envoy then drains the connections of the old chain.
+pub(crate) fn chain_name(prefix: &str, content: &Value) -> String {
+    format!("{prefix}~{:032x}", hash(content.to_string().as_bytes()))
 }
 
 /// Nobody can make two resources with the same hash, which would give one proxy the resource of another.

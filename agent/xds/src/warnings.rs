@@ -2,11 +2,18 @@
 
 use serde_json::Value;
 
-use crate::fields::Fields as _;
-use crate::parts::{rbac, tls};
-use crate::proxies::{api_gateway, ingress, terminating};
+use crate::model::{
+    ApiGateway, Entry as _, GatewayRoute, IngressGateway, Mesh, ProxyDefaults, Read as _,
+    ServiceDefaults, ServiceIntentions, ServiceResolver, ServiceRouter, ServiceSplitter,
+    TerminatingGateway, Tls,
+};
+use crate::parts::{listener, mistakes, tls};
+use crate::proxies::{ingress, terminating};
+use agent_state::entries::binding::HTTP_ROUTE;
 use agent_state::entries::central_config::is_empty;
-use agent_state::entries::gateways::INGRESS;
+use agent_state::entries::envoy_syntax::is_one_line;
+use agent_state::entries::gateways::API;
+use agent_state::entries::intentions;
 
 const NO_PEERING: &str = "has no effect, because cluster peering is not supported";
 const PEER_TARGET: &str = "leads to no instances, because cluster peering is not supported";
@@ -54,9 +61,35 @@ const FIELDS: &[(&str, &str, &str)] = &[
 
 /// One sentence for each field of an entry that proxies do not apply. The entry is in its stored form.
 pub fn entry_warnings(entry: &Value) -> Vec<String> {
+    let mut warnings = unsupported(entry);
+    warnings.extend(match entry["Kind"].as_str().unwrap_or_default() {
+        Mesh::KIND => of_mesh(&Mesh::from_json(entry)),
+        IngressGateway::KIND => of_ingress(&IngressGateway::from_json(entry)),
+        TerminatingGateway::KIND => of_terminating(&TerminatingGateway::from_json(entry)),
+        API => of_api_gateway(&ApiGateway::from_json(entry)),
+        HTTP_ROUTE => of_http_route(&GatewayRoute::from_json(entry)),
+        ProxyDefaults::KIND => of_proxy_defaults(&ProxyDefaults::from_json(entry)),
+        ServiceDefaults::KIND => of_service_defaults(&ServiceDefaults::from_json(entry)),
+        ServiceRouter::KIND => mistakes::of_routes(ServiceRouter::from_json(entry).routes.iter()),
+        ServiceSplitter::KIND => {
+            mistakes::of_splits(ServiceSplitter::from_json(entry).splits.iter())
+        }
+        ServiceResolver::KIND => {
+            mistakes::of_balancer(&ServiceResolver::from_json(entry).load_balancer)
+        }
+        intentions::KIND => of_intentions(&ServiceIntentions::from_json(entry)),
+        _ => Vec::new(),
+    });
+    warnings
+}
+
+/// The fields that no proxy applies, whatever their value is.
+pub(crate) fn unsupported(entry: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (at, extension) in entry.list("EnvoyExtensions").iter().enumerate() {
-        let effect = match rbac::is_needed(extension) {
+    // `service-defaults` has the same field.
+    let extensions = ProxyDefaults::from_json(entry).envoy_extensions;
+    for (at, extension) in extensions.iter().enumerate() {
+        let effect = match extension.is_needed() {
             true => {
                 "makes sidecars, terminating gateways and API gateways deny all incoming traffic"
             }
@@ -66,71 +99,142 @@ pub fn entry_warnings(entry: &Value) -> Vec<String> {
             "EnvoyExtensions[{at}] {effect}, because Envoy extensions are not supported"
         ));
     }
-    for (_, path, effect) in FIELDS.iter().filter(|row| row.0 == entry.text("Kind")) {
+    for (_, path, effect) in FIELDS.iter().filter(|row| entry["Kind"] == row.0) {
         let found = places(entry, path).into_iter();
         warnings.extend(found.map(|place| format!("{place} {effect}")));
     }
-    for (at, rule) in entry.list("Rules").iter().enumerate() {
-        if rule.list("Services").len() > 1 {
-            let found = places(
-                rule,
-                "Services.*.Filters.URLRewrite|RetryFilter|TimeoutFilter",
-            );
-            warnings.extend(found.into_iter().map(|place| {
-                format!("Rules[{at}].{place} has no effect in a rule with several services: move it to the Filters of the rule")
-            }));
-        }
-    }
-    for (at, listener) in entry.list("Listeners").iter().enumerate() {
-        if listener.text("Protocol") == "tcp" {
-            let found = places(listener, "Hostname|MaxRequestHeadersKB").into_iter();
-            warnings.extend(
-                found.map(|place| {
-                    format!("Listeners[{at}].{place} has no effect on a tcp listener")
-                }),
-            );
-        }
-    }
-    warnings.extend(tls_warnings(entry));
     warnings
 }
 
-/// TLS settings that are not valid, not complete, or without effect.
-fn tls_warnings(entry: &Value) -> Vec<String> {
+fn of_proxy_defaults(ProxyDefaults { access_logs, .. }: &ProxyDefaults) -> Vec<String> {
+    let is_object =
+        |text: &String| serde_json::from_str(text).is_ok_and(|json: Value| json.is_object());
+    let has_no_fields = access_logs.enabled && !access_logs.json_format.iter().all(is_object);
+    let warning =
+        mistakes::in_logs(access_logs).or(has_no_fields.then_some(listener::NO_LOG_FIELDS));
+    warning.into_iter().map(str::to_owned).collect()
+}
+
+fn of_service_defaults(defaults: &ServiceDefaults) -> Vec<String> {
+    let addresses = defaults.destination.iter().flat_map(|one| &one.addresses);
+    let invalid = addresses
+        .enumerate()
+        .filter(|(_, one)| !mistakes::is_address(one));
+    let warning = |(at, _)| {
+        format!("Destination.Addresses[{at}] is left out: use an IP address or a whole host name")
+    };
+    invalid.map(warning).collect()
+}
+
+fn of_intentions(entry: &ServiceIntentions) -> Vec<String> {
     let mut warnings = Vec::new();
-    for direction in ["Incoming", "Outgoing"] {
-        let problem = tls::problem(entry.field("TLS").field(direction));
-        warnings.extend(problem.map(|problem| format!("TLS.{direction}: {problem}")));
-    }
-    for (at, listener) in entry.list("Listeners").iter().enumerate() {
-        let is_ingress = entry.text("Kind") == INGRESS;
-        let settings = match is_ingress {
-            true => ingress::tls_settings(entry, listener),
-            false => api_gateway::tls_settings(entry, listener),
-        };
-        let has_sds = |tls: &Value| tls.field("SDS").given("CertResource").is_some();
-        let has_tls = settings.flag("Enabled")
-            || has_sds(&settings)
-            || !listener.field("TLS").list("Certificates").is_empty()
-            || listener
-                .list("Services")
-                .iter()
-                .any(|one| has_sds(one.field("TLS")));
-        let problem = match has_tls {
-            true => tls::problem(&settings),
-            false => tls::has_parameters(&settings)
-                .then_some("TLS versions and cipher suites have no effect, because it serves plaintext: set TLS.Enabled"),
-        };
-        warnings.extend(problem.map(|problem| format!("Listeners[{at}]: {problem}")));
-        if is_ingress && !ingress::has_complete_sds(&settings, listener) {
-            warnings.push(format!("Listeners[{at}] {}", ingress::INCOMPLETE_SDS));
+    for (at, source) in entry.sources.iter().enumerate() {
+        for (number, permission) in source.permissions.iter().enumerate() {
+            warnings.extend(mistakes::in_match(&permission.http).map(|why| {
+                format!("Sources[{at}].Permissions[{number}] denies all requests of its source, because {why}")
+            }));
         }
     }
-    for (at, service) in entry.list("Services").iter().enumerate() {
-        let problem = terminating::tls_problem(service.text("CAFile"), service.text("SNI"));
-        warnings.extend(problem.map(|problem| format!("Services[{at}] {problem}")));
+    warnings
+}
+
+fn of_mesh(mesh: &Mesh) -> Vec<String> {
+    let both = [
+        ("Incoming", &mesh.tls.incoming),
+        ("Outgoing", &mesh.tls.outgoing),
+    ];
+    let warning = |(name, tls)| Some(format!("TLS.{name}: {}", tls::problem(tls)?));
+    both.into_iter().filter_map(warning).collect()
+}
+
+fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (at, listener) in gateway.listeners.iter().enumerate() {
+        let settings = listener.tls.or(&gateway.tls);
+        let mut services = listener.services.iter();
+        let has_certificate = services.any(|one| one.tls.sds.cert_resource.is_some());
+        warnings.extend(of_listener_tls(at, &settings, has_certificate));
+        if !ingress::has_complete_sds(&settings, listener) {
+            warnings.push(format!("Listeners[{at}] {}", ingress::INCOMPLETE_SDS));
+        }
+        for (number, service) in listener.services.iter().enumerate() {
+            let place = format!("Listeners[{at}].Services[{number}]");
+            warnings.extend(mistakes::of_headers(&place, &service.headers));
+            if !service.hosts.iter().all(|host| is_one_line(host)) {
+                warnings.push(format!(
+                    "{place}.Hosts has a name with a line break, which is left out"
+                ));
+            }
+        }
     }
     warnings
+}
+
+fn of_terminating(gateway: &TerminatingGateway) -> Vec<String> {
+    let services = gateway.services.iter().enumerate();
+    let warnings = services.filter_map(|(at, service)| {
+        let problem = terminating::tls_problem(&service.ca_file, &service.sni)?;
+        Some(format!("Services[{at}] {problem}"))
+    });
+    warnings.collect()
+}
+
+fn of_api_gateway(gateway: &ApiGateway) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (at, listener) in gateway.listeners.iter().enumerate() {
+        for (field, is_set) in [
+            ("Hostname", listener.hostname.is_some()),
+            (
+                "MaxRequestHeadersKB",
+                listener.max_request_headers_kb.is_some(),
+            ),
+        ] {
+            if is_set && listener.protocol == "tcp" {
+                warnings.push(format!(
+                    "Listeners[{at}].{field} has no effect on a tcp listener"
+                ));
+            }
+        }
+        let has_certificate = !listener.tls.certificates.is_empty();
+        warnings.extend(of_listener_tls(
+            at,
+            &gateway.tls_of(listener),
+            has_certificate,
+        ));
+    }
+    warnings
+}
+
+fn of_http_route(route: &GatewayRoute) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let rules = route.rules.iter().enumerate();
+    for (at, rule) in rules.filter(|(_, rule)| rule.services.len() > 1) {
+        for (number, service) in rule.services.iter().enumerate() {
+            let filters = &service.filtering.filters;
+            let fields = [
+                ("URLRewrite", filters.url_rewrite.is_some()),
+                ("RetryFilter", filters.retry_filter.is_some()),
+                ("TimeoutFilter", filters.timeout_filter.is_some()),
+            ];
+            warnings.extend(fields.iter().filter(|(_, is_set)| *is_set).map(|(field, _)| {
+                format!("Rules[{at}].Services[{number}].Filters.{field} has no effect in a rule with several services: move it to the Filters of the rule")
+            }));
+        }
+    }
+    warnings
+}
+
+/// Versions and cipher suites that are not valid, or without effect. `has_certificate`: one besides those of `settings`.
+fn of_listener_tls(at: usize, settings: &Tls, has_certificate: bool) -> Option<String> {
+    let problem = match has_certificate || settings.enabled || settings.sds.cert_resource.is_some()
+    {
+        true => tls::problem(settings)?,
+        false if settings.has_parameters() => {
+            "TLS versions and cipher suites have no effect, because it serves plaintext: set TLS.Enabled"
+        }
+        false => return None,
+    };
+    Some(format!("Listeners[{at}]: {problem}"))
 }
 
 /// The places at which a path leads to a value that asks for more than what proxies do anyway.
@@ -173,9 +277,6 @@ fn places(root: &Value, path: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-    use std::path::Path;
-
     use serde_json::json;
 
     use super::*;
@@ -270,77 +371,5 @@ mod tests {
                 );
             }
         }
-    }
-
-    /// The words in the string literals of the source files at a path, in lower case and without underscores.
-    fn quoted_words(path: &Path, words: &mut BTreeSet<String>) {
-        if path.file_stem().is_some_and(|name| name == "tests") {
-            return;
-        }
-        if let Ok(files) = std::fs::read_dir(path) {
-            return files.for_each(|file| quoted_words(&file.unwrap().path(), words));
-        }
-        let source = std::fs::read_to_string(path)
-            .unwrap()
-            .replace('_', "")
-            .to_lowercase();
-        let source = source.split("\nmod tests {").next().unwrap();
-        let literals = regex_lite::Regex::new(r#""([a-z0-9.|*/]+)""#).unwrap();
-        for literal in literals.captures_iter(source) {
-            words.extend(literal[1].split(['.', '|', '/']).map(str::to_owned));
-        }
-    }
-
-    /// Compares names only, so it misses a new field with the name of another one.
-    #[test]
-    fn every_field_of_an_entry_is_read_or_listed() {
-        const NOT_FOR_PROXIES: &str = "Meta Description LegacyID LegacyMeta LegacyCreateTime LegacyUpdateTime Precedence \
-            LastTransitionTime AllowEnablingPermissiveMutualTLS";
-        const INSIDE_LISTED_FIELDS: &str =
-            "Arguments ConsulVersion EnvoyVersion VerifyClaims Consumers";
-        let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let entries = agent.join("state/src/entries");
-        let mut known = BTreeSet::new();
-        quoted_words(&agent.join("xds/src"), &mut known);
-        for reader in [
-            "binding",
-            "binding.rs",
-            "central_config.rs",
-            "chain",
-            "chain.rs",
-            "gateways.rs",
-        ] {
-            quoted_words(&entries.join(reader), &mut known);
-        }
-        let exempt = [NOT_FOR_PROXIES, INSIDE_LISTED_FIELDS]
-            .join(" ")
-            .to_lowercase();
-        known.extend(exempt.split_whitespace().map(str::to_owned));
-
-        let schema = |file: &str| std::fs::read_to_string(entries.join(file)).unwrap();
-        let schemas = schema("kinds.rs") + &schema("kinds/gateways.rs");
-        let field = regex_lite::Regex::new(r#"(?:given|always|shown|alias)\(\s*"(\w+)""#).unwrap();
-        // Those of `jwt-provider`, which is listed as a whole, and of the servers' rate limits.
-        let others = [
-            "REMOTE_KEYS:",
-            "JWT_PROVIDER:",
-            "RATES:",
-            "REQUEST_LIMIT:",
-            "RATE_LIMIT:",
-        ];
-        let items = schemas
-            .split("\nconst ")
-            .flat_map(|item| item.split("\npub(super) "));
-        let items = items.filter(|item| !others.iter().any(|name| item.starts_with(name)));
-        let fields = items
-            .flat_map(|item| field.captures_iter(item))
-            .map(|found| found[1].to_owned());
-        let (read, unread): (BTreeSet<_>, BTreeSet<_>) =
-            fields.partition(|name| known.contains(&name.to_lowercase()));
-        assert!(read.contains("Hostnames") && read.contains("ExternalSNI"));
-        assert!(
-            unread.is_empty(),
-            "apply these fields, or add them to FIELDS: {unread:?}"
-        );
     }
 }

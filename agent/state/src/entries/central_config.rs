@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use super::chain::EntryLookup;
 use super::intentions::ANY;
 use super::validation::{list, text};
+use agent_types::document::normalize_key;
 
 type Fields = Map<String, Value>;
 
@@ -39,6 +40,10 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
     let global = found.find("proxy-defaults", "global").unwrap_or_default();
     let own = found.find("service-defaults", service).unwrap_or_default();
     let mut merged = proxy.as_object().cloned().unwrap_or_default();
+    // Only entries may be permissive: the `mesh` entry decides whether those can be written.
+    if text(proxy, "MutualTLSMode") == "permissive" {
+        merged.shift_remove("MutualTLSMode");
+    }
     settings(&mut merged, &global, &own);
     for name in ["Mode", "MutualTLSMode"] {
         let said = [text(&own, name), text(&global, name)];
@@ -70,6 +75,38 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
     }
     upstreams(&mut merged, &global, &own, found);
     Value::Object(merged)
+}
+
+/// Stores a protocol such as `Config.Protocol` of `proxy-defaults` as `protocol`, too. Discovery chains read only that key,
+/// and servers of all versions must compile them alike.
+pub(super) fn copy_protocol(entry: &mut Fields) {
+    if let Some(Value::Object(config)) = entry.get_mut("Config")
+        && let Some(protocol) = protocol_in_other_case(config).cloned()
+    {
+        config.entry("protocol").or_insert(protocol);
+    }
+}
+
+/// Undoes [`copy_protocol`], so that clients read what they have written.
+pub(super) fn hide_protocol_copy(entry: &mut Fields) {
+    if let Some(Value::Object(config)) = entry.get_mut("Config")
+        && protocol_in_other_case(config) == config.get("protocol")
+    {
+        config.shift_remove("protocol");
+    }
+}
+
+fn protocol_in_other_case(config: &Fields) -> Option<&Value> {
+    let is_it = |key: &str| key != "protocol" && key.eq_ignore_ascii_case("protocol");
+    config
+        .iter()
+        .find(|(key, _)| is_it(key))
+        .map(|(_, value)| value)
+}
+
+/// Whether two keys of a `Config` are different spellings of one.
+fn is_respelt(one: &str, other: &str) -> bool {
+    one != other && normalize_key(one) == normalize_key(other)
 }
 
 /// Sets a string field that is missing or empty.
@@ -122,6 +159,7 @@ fn settings(merged: &mut Fields, global: &Value, own: &Value) {
     let mut said = config.cloned().unwrap_or_default();
     for (name, key) in SETTINGS {
         if let Some(value) = own.get(name).filter(|value| !is_empty(value)) {
+            said.retain(|other, _| !is_respelt(other, key));
             said.insert(key.to_owned(), value.clone());
         }
     }
@@ -133,6 +171,14 @@ fn settings(merged: &mut Fields, global: &Value, own: &Value) {
         .or_insert_with(|| json!({}));
     if config.is_null() {
         *config = json!({});
+    }
+    for (key, _) in config
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| !is_empty(value))
+    {
+        said.retain(|other, _| !is_respelt(other, key));
     }
     beneath(config, &Value::Object(said));
 }

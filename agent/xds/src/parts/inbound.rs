@@ -6,7 +6,7 @@ use super::listener::http_filter;
 use super::rbac::{Intentions, Layer};
 use super::{Protocol, extension, typed};
 use crate::config::Builder;
-use crate::encode::Kind;
+use crate::encode::{Kind, chain_name};
 use crate::fields::{Fields as _, extend};
 
 const HTTP_RBAC: &str = "envoy.filters.http.rbac";
@@ -29,24 +29,23 @@ impl Builder<'_> {
     /// The filter chain of a service. For HTTP it adds the route configuration.
     pub(crate) fn inbound_chain(&mut self, inbound: Inbound<'_>) -> Value {
         let tls = self.incoming_tls(inbound.certificate, inbound.protocol);
-        let filters = match inbound.protocol.is_http() {
-            true => vec![self.inbound_http(inbound)],
-            false => vec![
+        if !inbound.protocol.is_http() {
+            let filters = [
                 self.connection_filter(inbound.intentions),
                 self.tcp_proxy(inbound.stat_prefix, inbound.cluster, inbound.options),
-            ],
-        };
-        json!({"filters": filters, "transport_socket": tls})
+            ];
+            return json!({"filters": filters, "transport_socket": tls});
+        }
+        // A WebSocket or gRPC stream is checked only once, so new rules must drain its connection.
+        let name = chain_name(inbound.routes, &inbound.intentions.rules(Layer::Requests));
+        json!({"name": name, "filters": [self.inbound_http(inbound)], "transport_socket": tls})
     }
 
     /// Adds a listener with such chains. A faulty log format or tracer must not keep new intentions from it.
     pub(crate) fn add_inbound_listener(&mut self, listener: Value) {
         let mut fallback = listener.clone();
-        let has_tracer = self
-            .settings()
-            .given("envoy_listener_tracing_json")
-            .is_some();
-        if has_tracer || self.proxy.field("AccessLogs").flag("Enabled") {
+        let has_tracer = self.settings().envoy_listener_tracing_json.is_some();
+        if has_tracer || self.proxy.access_logs.enabled {
             remove_telemetry(&mut fallback);
         }
         self.add_with_intentions(Kind::Listener, listener, fallback);
@@ -78,34 +77,58 @@ impl Builder<'_> {
         manager["http_filters"] = filters.collect();
     }
 
+    /// Replaces the inline routes of a user's connection manager by a route configuration with this name and the intentions,
+    /// so that a change applies to open connections. An RBAC filter of the user would get these rules instead of its own.
+    pub(crate) fn move_routes(
+        &mut self,
+        manager: &mut Value,
+        name: &str,
+        intentions: &Intentions<'_>,
+    ) {
+        let has_rbac = (manager.list("http_filters").iter()).any(|one| one["name"] == HTTP_RBAC);
+        if has_rbac || !manager["route_config"].is_object() {
+            return;
+        }
+        let own = manager["route_config"].take();
+        let [routes, fallback] = [Layer::Requests, Layer::Connections].map(|layer| {
+            let mut routes = own.clone();
+            routes["name"] = name.into();
+            routes["typed_per_filter_config"][HTTP_RBAC] = rules_of_routes(intentions, layer);
+            routes
+        });
+        self.add_with_intentions(Kind::Route, routes, fallback);
+        if let Value::Object(fields) = manager {
+            fields.shift_remove("route_config");
+        }
+        manager["rds"] = json!({"route_config_name": name, "config_source": self.source()});
+    }
+
     /// Makes a connection manager normalise each request as the `mesh` entry says.
     pub(crate) fn normalize_requests(&self, manager: &mut Value) {
-        let incoming = self.mesh.field("HTTP").field("Incoming");
-        let settings = incoming.field("RequestNormalization");
+        let settings = &self.mesh.http.incoming.request_normalization;
         let normalization = json!({
-            "normalize_path": !settings.flag("InsecureDisablePathNormalization"),
-            "merge_slashes": settings.flag("MergeSlashes").then_some(true),
-            "path_with_escaped_slashes_action": settings.given("PathWithEscapedSlashesAction"),
+            "normalize_path": !settings.insecure_disable_path_normalization,
+            "merge_slashes": settings.merge_slashes.then_some(true),
+            "path_with_escaped_slashes_action": settings.path_with_escaped_slashes_action,
         });
         extend(manager, normalization);
-        if let Some(action) = settings.given("HeadersWithUnderscoresAction") {
+        if let Some(action) = settings.headers_with_underscores_action.as_deref() {
             manager["common_http_protocol_options"]["headers_with_underscores_action"] =
                 action.into();
         }
     }
 
     /// The intentions are in the route configuration, and override the filter's rules, which allow nothing. So a change
-    /// applies to the next request of open connections, and drains none of them.
+    /// applies to the next request of open connections.
     fn inbound_http(&mut self, inbound: Inbound<'_>) -> Value {
         let mut action = json!({"cluster": inbound.cluster});
         extend(&mut action, inbound.options);
         let routes = |layer: Layer| {
-            let rbac = json!({"rbac": {"rules": inbound.intentions.rules(layer)}});
             let host = json!({
                 "name": inbound.routes,
                 "domains": ["*"],
                 "routes": [{"match": {"prefix": "/"}, "route": action}],
-                "typed_per_filter_config": {HTTP_RBAC: typed("filters.http.rbac.v3.RBACPerRoute", rbac)},
+                "typed_per_filter_config": {HTTP_RBAC: rules_of_routes(inbound.intentions, layer)},
             });
             self.route_config(inbound.routes, vec![host])
         };
@@ -115,7 +138,7 @@ impl Builder<'_> {
         let mut filter = self.http_proxy(inbound.stat_prefix, inbound.routes, inbound.protocol);
         let manager = &mut filter["typed_config"];
         self.guard_requests(manager, json!({"action": "ALLOW"}));
-        let hides_client = self.mesh.field("HTTP").flag("SanitizeXForwardedClientCert");
+        let hides_client = self.mesh.http.sanitize_x_forwarded_client_cert;
         // The certificates would exceed the 8 KiB of metadata that many gRPC servers accept.
         if !hides_client && inbound.protocol != Protocol::Grpc {
             manager["forward_client_cert_details"] = "APPEND_FORWARD".into();
@@ -124,6 +147,12 @@ impl Builder<'_> {
         }
         filter
     }
+}
+
+/// Overrides the rules of the RBAC filter.
+fn rules_of_routes(intentions: &Intentions<'_>, layer: Layer) -> Value {
+    let rbac = json!({"rbac": {"rules": intentions.rules(layer)}});
+    typed("filters.http.rbac.v3.RBACPerRoute", rbac)
 }
 
 fn remove_telemetry(value: &mut Value) {

@@ -3,21 +3,22 @@
 //! Its upstreams are the services that intentions let it connect to. The address that the application has dialed selects one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::upstreams::id_of;
 use crate::assignment::Assignment;
-use crate::chain::Chain;
 use crate::config::{Builder, merged};
 use crate::encode::Kind;
 use crate::facts::Need;
 use crate::fields::{Fields as _, extend};
 use crate::instances::{Network, Selection, Source};
+use crate::model::{Action, Chain, Destination, Read as _, ServiceDefaults, Target, Upstream};
 use crate::parts::listener::{self, Direction};
-use crate::parts::{Protocol, cluster, route, single_address};
-use agent_state::entries::intentions::{ANY, is_local};
+use crate::parts::{Protocol, cluster, mistakes, route, single_address};
+use agent_state::entries::intentions::ANY;
 use agent_state::{ServiceGroup, topology};
 
 const PORT: u32 = 15001;
@@ -41,68 +42,81 @@ pub(super) fn add(builder: &mut Builder<'_>) {
     if !builder.view.is_complete() {
         return;
     }
-    let mut chains = Chains::default();
+    let (mut chains, mut targets) = (Chains::default(), Vec::new());
     for upstream in &upstreams {
         let defaults = builder
             .view
-            .entry("service-defaults", upstream.text("DestinationName"));
-        if defaults.field("Destination").is_object() {
-            add_destination(
-                builder,
-                upstream,
-                defaults.field("Destination"),
-                &mut chains,
-            );
+            .entry::<ServiceDefaults>(&upstream.destination_name);
+        if let Some(destination) = defaults.and_then(|defaults| defaults.destination) {
+            add_destination(builder, upstream, &destination, &mut chains);
         } else if let Some(chain) = builder.chain_of(upstream) {
             add_service(builder, upstream, chain, &mut chains);
+            targets.extend(
+                chain
+                    .resolvers()
+                    .flat_map(|resolver| chain.targets_of(resolver)),
+            );
         }
     }
-    let is_open = !builder
-        .mesh
-        .field("TransparentProxy")
-        .flag("MeshDestinationsOnly");
+    add_dialed_directly(builder, &targets, &mut chains);
+    let is_open = !builder.mesh.transparent_proxy.mesh_destinations_only;
     let default_chain = is_open.then(|| {
-        let mut cluster = cluster::new(ORIGINAL_DESTINATION, None, Protocol::Tcp);
+        let mut cluster = cluster::new(ORIGINAL_DESTINATION, None::<Duration>, Protocol::Tcp);
         cluster::set_original_destination(&mut cluster);
         builder.add(Kind::Cluster, cluster);
         let stat_prefix = format!("upstream.{ORIGINAL_DESTINATION}");
         json!({"filters": [builder.tcp_proxy(&stat_prefix, ORIGINAL_DESTINATION, Value::Null)]})
     });
-    let port = builder
-        .proxy
-        .field("TransparentProxy")
-        .positive("OutboundListenerPort");
+    let port = builder.proxy.transparent_proxy.outbound_listener_port;
     let filters = [listener::original_destination()]
         .into_iter()
         .chain(chains.tls_inspector());
     let filters: Vec<Value> = filters.collect();
-    let (address, chains) = (("127.0.0.1", port.unwrap_or(PORT)), chains.finish(builder));
-    let mut listener = builder.listener("outbound_listener", address, Direction::Outbound, chains);
-    if listener["filter_chains"] == json!([{"filters": []}]) && is_open {
-        listener["filter_chains"] = json!([]);
+    let (port, chains) = (port.map_or(PORT, u32::from), chains.finish(builder));
+    for host in ["127.0.0.1"]
+        .into_iter()
+        .chain(has_ipv6(builder).then_some("::1"))
+    {
+        let mut listener = builder.listener(
+            "outbound_listener",
+            (host, port),
+            Direction::Outbound,
+            chains.clone(),
+        );
+        if chains.is_empty() && is_open {
+            listener["filter_chains"] = json!([]);
+        }
+        extend(
+            &mut listener,
+            json!({"listener_filters": filters, "default_filter_chain": default_chain}),
+        );
+        builder.add(Kind::Listener, listener);
     }
-    extend(
-        &mut listener,
-        json!({"listener_filters": filters, "default_filter_chain": default_chain}),
-    );
-    builder.add(Kind::Listener, listener);
+}
+
+/// Whether the proxy's machine is known to have IPv6. Without it, Envoy would reject a listener on `::1`.
+fn has_ipv6(builder: &Builder<'_>) -> bool {
+    let service = builder.service;
+    let tagged = service
+        .tagged_addresses
+        .get("lan_ipv6")
+        .map(|one| &one.address);
+    let mut own = [&service.address]
+        .into_iter()
+        .chain(tagged)
+        .chain(&builder.settings().bind_address);
+    own.any(|host| listener::exact_host(host).parse::<Ipv6Addr>().is_ok())
+        || service.address.is_empty() && builder.agent.address.is_ipv6()
 }
 
 /// The upstreams by intentions, with their settings from the registration and from central configuration.
-fn upstreams(builder: &Builder<'_>) -> Vec<Value> {
+fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     let (view, source) = (builder.view, builder.identity());
-    let entries = view.entries(Need::IntentionsFrom(source.to_owned()));
+    let entries = view.intentions(Need::IntentionsFrom(source.to_owned()));
     let mut allowed = BTreeMap::new();
     for entry in entries.unwrap_or_default() {
-        for one in entry
-            .list("Sources")
-            .iter()
-            .filter(|one| one.as_object().is_some_and(is_local))
-        {
-            allowed.insert(
-                (entry.text("Name"), one.text("Name")),
-                one.text("Action") != "deny",
-            );
+        for one in entry.local_sources() {
+            allowed.insert((&*entry.name, &*one.name), one.action != Some(Action::Deny));
         }
     }
     let is_allowed = |name: &&String| {
@@ -110,10 +124,12 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Value> {
         let deciding = by_precedence.iter().find_map(|key| allowed.get(key));
         deciding.copied().unwrap_or(builder.agent.allows_by_default)
     };
+    // The merge with central configuration takes a registration as it is stored.
     let mut proxy = topology::proxy(builder.service);
     let registered: BTreeMap<String, &Value> = (proxy.list("Upstreams").iter())
-        .filter(|upstream| upstream.given("DestinationPeer").is_none())
-        .map(|upstream| (id_of(upstream, builder.datacenter()), upstream))
+        .map(|json| (Upstream::from_json(json), json))
+        .filter(|(upstream, _)| upstream.destination_peer.is_none())
+        .map(|(upstream, json)| (id_of(&upstream, builder.datacenter()), json))
         .collect();
     let upstream = |name: &String| match registered.get(name) {
         Some(registered) => Value::clone(registered),
@@ -126,15 +142,10 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Value> {
     extend(&mut proxy, json!({"Upstreams": upstreams}));
     let proxy = merged(builder.service, &proxy, builder.agent, view);
     // The merge appends upstreams that only entries name.
-    proxy
-        .list("Upstreams")
-        .iter()
-        .take(count)
-        .cloned()
-        .collect()
+    proxy.upstreams.into_iter().take(count).collect()
 }
 
-fn add_service(builder: &mut Builder<'_>, upstream: &Value, chain: &Chain, chains: &mut Chains) {
+fn add_service(builder: &mut Builder<'_>, upstream: &Upstream, chain: &Chain, chains: &mut Chains) {
     let (service, datacenter) = (&chain.service_name, builder.datacenter());
     let own = builder
         .view
@@ -145,31 +156,45 @@ fn add_service(builder: &mut Builder<'_>, upstream: &Value, chain: &Chain, chain
         .copied();
     let addresses = chains.take(chain.virtual_ips().chain(cluster_ips));
     if !addresses.is_empty() {
-        builder.add_clusters(chain, upstream.object("Config"));
+        builder.add_clusters(chain, &upstream.config);
         let filter = builder.chain_filter(service, chain);
         chains.by_address.push((addresses, filter));
     }
-    let targets = chain
-        .resolvers()
-        .flat_map(|resolver| chain.targets_of(resolver));
-    for target in targets.filter(|target| target.text("Datacenter") == datacenter) {
-        let service = target.text("Service");
-        let found = builder.view.instances(&Selection {
-            is_dialed_directly: target.field("TransparentProxy").flag("DialedDirectly"),
-            ..Selection::new(Source::Mesh, service, datacenter)
-        });
-        let addresses = chains.take(
-            found
-                .into_iter()
-                .flat_map(|found| &found.shape.direct_ips)
-                .copied(),
-        );
+}
+
+/// Adds the instances that may be dialed by their own address. An instance that is gone may still be registered with an
+/// address that another one has by now, so the newest registration gets it.
+fn add_dialed_directly(builder: &mut Builder<'_>, targets: &[&Target], chains: &mut Chains) {
+    let (view, datacenter) = (builder.view, builder.datacenter());
+    let local = targets
+        .iter()
+        .filter(|target| target.datacenter == datacenter);
+    let found: Vec<_> = local
+        .filter_map(|target| {
+            let instances = view.instances(&Selection {
+                is_dialed_directly: target.transparent_proxy.dialed_directly,
+                ..Selection::new(Source::Mesh, &target.service, datacenter)
+            })?;
+            Some((target, &instances.shape.direct_ips))
+        })
+        .collect();
+    let mut newest: BTreeMap<&IpAddr, &u64> = BTreeMap::new();
+    for (ip, index) in found.iter().flat_map(|(_, ips)| *ips) {
+        newest
+            .entry(ip)
+            .and_modify(|old| *old = index.max(old))
+            .or_insert(index);
+    }
+    for (target, ips) in &found {
+        let service = &target.service;
+        let own = ips.iter().filter(|(ip, index)| newest[ip] == *index);
+        let addresses = chains.take(own.map(|(ip, _)| *ip));
         if addresses.is_empty() {
             continue;
         }
         let sni = builder.sni(service, "", datacenter);
         let name = format!("passthrough~{sni}");
-        let mut cluster = cluster::new(&name, target.duration("ConnectTimeout"), Protocol::Tcp);
+        let mut cluster = cluster::new(&name, target.connect_timeout, Protocol::Tcp);
         cluster::set_original_destination(&mut cluster);
         cluster["transport_socket"] = builder.outgoing_tls(&sni, service, datacenter);
         builder.add(Kind::Cluster, cluster);
@@ -184,20 +209,25 @@ fn add_service(builder: &mut Builder<'_>, upstream: &Value, chain: &Chain, chain
 /// Adds a destination outside the mesh, which terminating gateways lead to.
 fn add_destination(
     builder: &mut Builder<'_>,
-    upstream: &Value,
-    destination: &Value,
+    upstream: &Upstream,
+    destination: &Destination,
     chains: &mut Chains,
 ) {
-    let (service, settings) = (upstream.text("DestinationName"), upstream.object("Config"));
-    let (datacenter, port) = (
-        builder.datacenter(),
-        destination.number("Port").unwrap_or(0),
-    );
-    let protocol = Protocol::parse(settings.text("protocol"));
-    for address in destination.texts("Addresses") {
+    let (service, settings) = (&upstream.destination_name, &upstream.config);
+    let (datacenter, port) = (builder.datacenter(), destination.port);
+    let protocol = Protocol::parse(&settings.protocol);
+    for address in destination
+        .addresses
+        .iter()
+        .filter(|one| mistakes::is_address(one))
+    {
         let name = builder.destination_sni(service, address);
-        let mut cluster = cluster::new(&name, settings.millis("connect_timeout_ms"), protocol);
-        cluster::set_limits(&mut cluster, settings);
+        let mut cluster = cluster::new(&name, settings.connect_timeout_ms, protocol);
+        cluster::set_limits(
+            &mut cluster,
+            &settings.limits,
+            settings.passive_health_check.as_ref(),
+        );
         cluster["transport_socket"] = builder.outgoing_tls(&name, service, datacenter);
         let gateways = Selection::new(Source::Mesh, service, datacenter);
         builder.add_cluster(cluster, Assignment::of(gateways, Network::Lan));

@@ -89,7 +89,8 @@ fn transparent_sidecar() {
     for (name, action) in [("*", "allow"), ("vault", "deny"), ("api", "deny")] {
         world.entry(json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": "web", "Action": action}]}));
     }
-    let proxy = json!({"Mode": "transparent", "MutualTLSMode": "permissive"});
+    world.entry(json!({"Kind": "service-defaults", "Name": "web", "MutualTLSMode": "permissive"}));
+    let proxy = json!({"Mode": "transparent"});
     assert_golden("transparent-sidecar", &world.serve(&sidecar("web", proxy)));
 }
 
@@ -109,6 +110,28 @@ fn ingress_gateway() {
     assert_golden(
         "ingress-gateway",
         &world.serve(&gateway("ingress-gateway", "edge", json!({}))),
+    );
+}
+
+#[test]
+fn api_gateway() {
+    let mut world = world();
+    world.entry(json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
+    world.entry(json!({"Kind": "file-system-certificate", "Name": "shop", "Certificate": "/shop.pem", "PrivateKey": "/shop.key"}));
+    world.entry(json!({"Kind": "api-gateway", "Name": "edge", "Defaults": {"MaxConnections": 9}, "Listeners": [
+        {"Name": "https", "Port": 443, "Protocol": "http", "TLS": {"Certificates": [{"Kind": "file-system-certificate", "Name": "shop"}]}},
+        {"Name": "sql", "Port": 5432, "Protocol": "tcp"},
+    ]}));
+    let parents = json!([{"Name": "edge"}]);
+    world.entry(json!({"Kind": "http-route", "Name": "shop", "Parents": parents, "Hostnames": ["shop.example"], "Rules": [{
+        "Matches": [{"Path": {"Match": "prefix", "Value": "/api"}, "Method": "GET"}],
+        "Filters": {"URLRewrite": {"Path": "/"}, "Headers": [{"Set": {"x-edge": "1"}}], "TimeoutFilter": {"RequestTimeout": "3s"}},
+        "Services": [{"Name": "api"}],
+    }]}));
+    world.entry(json!({"Kind": "tcp-route", "Name": "db", "Parents": parents, "Services": [{"Name": "db"}]}));
+    assert_golden(
+        "api-gateway",
+        &world.serve(&gateway("api-gateway", "edge", json!({}))),
     );
 }
 
