@@ -129,6 +129,7 @@ impl World {
         Evidence {
             files: files.collect(),
             unknown: Vec::new(),
+            expired: Vec::new(),
             outside: self.outside.clone(),
             tokens_known: self.tokens,
             keyring: Some(vec![pool]),

@@ -139,8 +139,8 @@ fn each_field_of_each_entry_is_applied_or_warned_about_or_not_for_proxies() {
         examples.iter().zip(&unchanged).any(|(example, before)| {
             let mut example = example.clone();
             let of_kind = example.entries.iter_mut().filter(|one| one["Kind"] == kind);
-            of_kind.fold(false, |found, entry| change(entry, &path) || found)
-                && example.effect(&encoder).0 != before.0
+            let changed: Vec<bool> = of_kind.map(|entry| change(entry, &path)).collect();
+            changed.contains(&true) && example.effect(&encoder).0 != before.0
         })
     };
     let mut ignored = entries::field_paths();
