@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::jiff::Timestamp;
 
 use super::image_check::CheckResult;
 use super::objects::{self, Object, replica_count};
@@ -36,7 +37,8 @@ impl Kube {
         };
         let wanted = self.cluster.spec.image.clone().unwrap_or(current.clone());
         let (mut open, mut is_held) = (None, false);
-        for image in self.images_in_use(&current) {
+        let first = if self.is_down() { &wanted } else { &current };
+        for image in self.images_in_use(first) {
             let job = objects::config_check(&self.cluster, &image);
             let result = self.check_result(&job).await?;
             self.objects.wanted_checks.push(job.name().to_owned());
@@ -44,9 +46,9 @@ impl Kube {
                 CheckResult::Absent => ImageCheckState::Due,
                 CheckResult::Open => ImageCheckState::Running,
                 CheckResult::Refused(why) if image == wanted => ImageCheckState::Refused(why),
-                // A setting of a newer release, perhaps. The image changes first, unless it is what fails.
+                // A setting of a newer release, perhaps. The image changes first.
                 CheckResult::Refused(_) => {
-                    is_held |= self.is_running(&image);
+                    is_held = true;
                     continue;
                 }
                 CheckResult::Understands(_) => continue,
@@ -83,22 +85,21 @@ impl Kube {
         Ok((former.spec != self.cluster.spec).then_some(former))
     }
 
-    fn is_running(&self, image: &str) -> bool {
-        let mut pods = self.objects.pods.iter();
-        pods.any(|pod| {
-            pod_status::agent_address(pod).is_some()
-                && pod_status::agent_image(pod.spec.as_ref()) == Some(image)
-        })
+    /// Whether a server cannot start, and none runs. The check must not wait for their image then: it may be the cause.
+    fn is_down(&self) -> bool {
+        let (pods, now) = (|| self.objects.server_pods(&self.name), Timestamp::now());
+        pods().all(|(_, pod)| pod_status::agent_address(pod).is_none())
+            && pods().any(|(_, pod)| pod_status::start_problem(pod, now).is_some())
     }
 
-    /// The image of the template, then the others that agents run well with.
-    fn images_in_use(&self, current: &str) -> Vec<String> {
+    /// This image, then the others that agents run well with.
+    fn images_in_use(&self, first: &str) -> Vec<String> {
         let ready = self
             .objects
             .pods
             .iter()
             .filter(|pod| pod_status::is_ready(pod));
-        let mut images = vec![current.to_owned()];
+        let mut images = vec![first.to_owned()];
         for image in ready.filter_map(|pod| pod_status::agent_image(pod.spec.as_ref())) {
             if !images.iter().any(|known| known == image) {
                 images.push(image.to_owned());
