@@ -109,8 +109,7 @@ fn set_defaults(fields: &mut Map<String, Value>, parent: &Service) -> Result<(),
     let mut default = |key: &str, value: Value| set_default(proxy, key, value);
     default("DestinationServiceName", json!(parent.service));
     default("DestinationServiceID", json!(parent.id));
-    if parent.port == 0 && !parent.socket_path.is_empty() && is_unset(proxy.get("LocalServicePort"))
-    {
+    if !parent.socket_path.is_empty() && is_unset(proxy.get("LocalServicePort")) {
         set_default(proxy, "LocalServiceSocketPath", json!(parent.socket_path));
     }
     if is_unset(proxy.get("LocalServiceSocketPath")) {
@@ -323,13 +322,9 @@ mod tests {
 
     #[test]
     fn a_sidecar_connects_to_the_socket_of_a_service_without_a_port() {
-        for (port, own, wanted) in [
-            (0, 0, json!("/s")),
-            (80, 0, Value::Null),
-            (0, 80, Value::Null),
-        ] {
+        for (own, wanted) in [(0, json!("/s")), (80, Value::Null)] {
             let sidecar = json!({"Proxy": {"LocalServicePort": own}});
-            let web = json!({"Name": "web", "Port": port, "SocketPath": "/s", "Connect": {"SidecarService": sidecar}});
+            let web = json!({"Name": "web", "SocketPath": "/s", "Connect": {"SidecarService": sidecar}});
             let definition = split(web)
                 .unwrap()
                 .1

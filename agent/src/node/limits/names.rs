@@ -1,7 +1,7 @@
 //! Names of the operations that rate limits apply to. The `rate-limit` config entry can exclude them.
 
 /// All names.
-const NAMES: [&str; 80] = [
+const NAMES: [&str; 82] = [
     "ACL.AuthMethodDelete",
     "ACL.AuthMethodList",
     "ACL.AuthMethodRead",
@@ -66,6 +66,8 @@ const NAMES: [&str; 80] = [
     "Internal.NodeDump",
     "Internal.NodeInfo",
     "Internal.OIDCAuthMethods",
+    "Internal.ProxyStatus",
+    "Internal.ReportProxies",
     "Internal.ServiceDump",
     "Internal.ServiceTopology",
     "KVS.Apply",
