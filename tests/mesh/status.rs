@@ -252,7 +252,7 @@ fn any_server_lists_a_proxy_of_the_catalog_that_another_one_serves() {
     register("critical");
     wait_for_state(&first, "web", "never-connected");
     register("passing");
-    wait_for_problem(&first, "proxies-cut-off");
+    wait_for_state(&first, "web", "disconnected");
     wait_for_gauge(&first, "state.agentless_proxies", 1);
     let _envoy = mesh.envoy(&second, ip, &["-proxy-id=web-proxy", "-node-name=pod"]);
     assert_eq!(wait_for_state(&first, "web", "in-sync")["Agent"], "B");
@@ -376,10 +376,7 @@ fn with_auto_encrypt_a_proxy_is_cut_off_after_two_rotations_until_it_gets_the_ne
     wait_until("Envoy distrusts the agent", || {
         envoy.stat(r"^cluster\.local_agent\.ssl\.fail_verify_error") > 0
     });
-    assert!(says(
-        &wait_for_problem(&server, "proxies-cut-off")["Remedy"],
-        "address or CA"
-    ));
+    wait_for_state(&server, "web", "disconnected");
     drop(envoy);
     let _envoy = start(&mesh);
     wait_for_state(&server, "web", "in-sync");

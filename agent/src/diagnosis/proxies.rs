@@ -12,7 +12,8 @@ pub(super) fn problems(proxies: &[ProxyStatus]) -> impl Iterator<Item = Problem>
         proxies.iter().filter(|one| is_meant(one)).collect()
     };
     let is_cut_off = |one: &ProxyStatus| match one.state {
-        ProxyState::Disconnected => true,
+        // One that never had a stream may not use xDS at all, like HAProxy or Consul's built-in proxy.
+        ProxyState::Disconnected => one.since.is_some(),
         // One that has just started is behind, too, but without a reason.
         ProxyState::Behind => !one.reason.is_empty() && !one.lacks_permission(),
         _ => false,
