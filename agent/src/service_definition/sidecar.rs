@@ -324,7 +324,8 @@ mod tests {
     fn a_sidecar_connects_to_the_socket_of_a_service_without_a_port() {
         for (own, wanted) in [(0, json!("/s")), (80, Value::Null)] {
             let sidecar = json!({"Proxy": {"LocalServicePort": own}});
-            let web = json!({"Name": "web", "SocketPath": "/s", "Connect": {"SidecarService": sidecar}});
+            let web =
+                json!({"Name": "web", "SocketPath": "/s", "Connect": {"SidecarService": sidecar}});
             let definition = split(web)
                 .unwrap()
                 .1
