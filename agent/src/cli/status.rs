@@ -35,8 +35,9 @@ struct Flags {
     format: Format,
 }
 
+/// The values of `-format`.
 #[derive(Clone, Copy, ValueEnum)]
-enum Format {
+pub(super) enum Format {
     Pretty,
     Json,
 }

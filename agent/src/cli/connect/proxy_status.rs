@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
-use clap::{Parser, ValueEnum};
+use clap::Parser;
 use jiff::Timestamp;
 
 use crate::cli::api::ApiFlags;
+use crate::cli::status::Format;
 use crate::cli::table::{self, row};
 use crate::cli::{CommandResult, Failure, Io, escape, flags};
 use crate::rpc::{ProxyState, ProxyStatus};
@@ -29,12 +30,6 @@ struct Flags {
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Pretty)]
     format: Format,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Format {
-    Pretty,
-    Json,
 }
 
 /// Runs the command.
