@@ -461,6 +461,11 @@ impl Agent {
         }
     }
 
+    /// Whether it runs and does not respond.
+    pub fn is_silent(&self) -> bool {
+        self.running().is_some() && self.answers.is_none()
+    }
+
     /// Why it was started and does not come up, as the platform reports it.
     pub fn stuck(&self) -> Option<&str> {
         let start_problem = self.running()?.start_problem.as_str();

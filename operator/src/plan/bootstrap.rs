@@ -39,7 +39,7 @@ pub(super) fn form(state: &ClusterState<'_>) -> Option<Step> {
                 }),
             });
         }
-        if agent.running().is_some() && agent.answers.is_none() {
+        if agent.is_silent() {
             return Some(Step::Wait(Waiting::Answer(slot.name.clone())));
         }
     }

@@ -135,7 +135,7 @@ impl<'a> ClusterState<'a> {
         let unknown = |slot: &Slot| {
             let agent = self.server(slot);
             let is_gone = agent.lost().is_some() && !is_seen_alive(slot);
-            agent.running().is_some() && agent.answers.is_none() && !is_gone
+            agent.is_silent() && !is_gone
         };
         !self.slots().iter().any(unknown) && self.lost_quorum().is_some()
     }

@@ -208,10 +208,7 @@ fn may_have_leader(state: &ClusterState<'_>) -> bool {
         .slots()
         .iter()
         .map(|slot| state.server(slot))
-        .any(|agent| {
-            agent.cluster() == state.cluster
-                || (agent.running().is_some() && agent.answers.is_none())
-        })
+        .any(|agent| agent.cluster() == state.cluster || agent.is_silent())
 }
 
 /// The stall of an agent that failed to start too often.
@@ -234,7 +231,7 @@ fn quorum_lost(state: &ClusterState<'_>) -> Option<Step> {
     }
     let unknown = |slot: &Slot| {
         let agent = state.server(slot);
-        agent.running().is_some() && agent.answers.is_none() && agent.lost().is_none()
+        agent.is_silent() && agent.lost().is_none()
     };
     if state.slots().iter().any(unknown) {
         return None;
@@ -308,9 +305,7 @@ pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
     }
     let Some(leader) = state.leader else {
         // A server that the spec no longer asks for may still have a vote.
-        let silent = |slot: &&Slot| {
-            state.server(slot).running().is_some() && state.server(slot).answers.is_none()
-        };
+        let silent = |slot: &&Slot| state.server(slot).is_silent();
         let silent = state.slots().iter().find(silent);
         return wait(silent.map_or(Waiting::Leader, |slot| Waiting::Answer(slot.name.clone())));
     };

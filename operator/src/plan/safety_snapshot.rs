@@ -28,7 +28,7 @@ pub(super) fn take(state: &ClusterState<'_>) -> Option<Step> {
 fn begins_change(state: &ClusterState<'_>) -> bool {
     let is_silent = |slot: &Slot| {
         let agent = state.server(slot);
-        agent.running().is_some() && agent.answers.is_none()
+        agent.is_silent()
     };
     let next = reconfigure::scale_down(state).or_else(|| reconfigure::roll(state));
     let acts = !matches!(

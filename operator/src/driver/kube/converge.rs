@@ -73,9 +73,8 @@ impl Kube {
     pub fn support_state(&self, observed: &Observed, step: &Step) -> SupportState {
         let state = ClusterState::new(&self.desired, observed);
         let wanted = self.desired.wanted();
-        let is_silent = |agent: &Agent| agent.running().is_some() && agent.answers.is_none();
         let whole = wanted.iter().all(|slot| state.caught_up(slot))
-            && !observed.servers.values().any(is_silent);
+            && !observed.servers.values().any(Agent::is_silent);
         SupportState {
             generation: self.cluster.metadata.generation,
             evictable: evictable(
