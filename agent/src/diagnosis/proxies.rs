@@ -12,11 +12,9 @@ pub(super) fn problems(proxies: &[ProxyStatus]) -> impl Iterator<Item = Problem>
         proxies.iter().filter(|one| is_meant(one)).collect()
     };
     let is_cut_off = |one: &ProxyStatus| match one.state {
-        // One that never had a stream may not use xDS at all, like HAProxy or Consul's built-in proxy.
-        ProxyState::Disconnected => one.since.is_some(),
         // One that has just started is behind, too, but without a reason.
         ProxyState::Behind => !one.reason.is_empty() && !one.lacks_permission(),
-        _ => false,
+        _ => one.has_lost_stream(),
     };
     let found = [
         cut_off(&of(is_cut_off)),

@@ -122,8 +122,7 @@ impl Node {
             own.iter().filter(|one| is_meant(one)).count() as f64
         };
         // A proxy of the catalog may have moved to another server.
-        let is_disconnected =
-            |one: &ProxyStatus| one.state == ProxyState::Disconnected && one.node == *name;
+        let is_disconnected = |one: &ProxyStatus| one.has_lost_stream() && one.node == *name;
         let is_agentless = |one: &ProxyStatus| one.state.is_connected() && one.node != *name;
         let in_state = |state: ProxyState| count(&|one| one.state == state);
         [

@@ -106,6 +106,11 @@ impl fmt::Display for ProxyState {
 }
 
 impl ProxyStatus {
+    /// Whether its stream has ended. One that never had a stream may not use xDS at all, like HAProxy.
+    pub fn has_lost_stream(&self) -> bool {
+        self.state == ProxyState::Disconnected && self.since.is_some()
+    }
+
     /// Whether its token is refused, or cannot read something that it needs.
     pub fn lacks_permission(&self) -> bool {
         self.state == ProxyState::Refused || !self.missing_permissions.is_empty()
