@@ -33,7 +33,7 @@ pub(crate) const CLUSTER_ID: &str = "consulcluster.dev/cluster-id";
 /// Annotation of volume claims: `NAMESPACE/NAME` of the ConsulCluster that the data belongs to. Not its
 /// UID, so that the same cluster can be restored into another Kubernetes.
 pub(crate) const OWNER: &str = "consulcluster.dev/owner";
-/// Annotation of the first server's claim: UID of the resource that created it for the bootstrap.
+/// Annotation of a claim without data: UID of the resource that created it for the bootstrap, or found it empty then.
 pub(crate) const RESERVED_BY: &str = "consulcluster.dev/reserved-by";
 /// Annotation of the servers' StatefulSet: number of servers that were stopped by `spec.hibernate`.
 /// While it exists, the operator leaves the pod template as it is.

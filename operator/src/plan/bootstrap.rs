@@ -3,7 +3,7 @@
 
 use super::cluster_state::{ClusterState, startable};
 use super::heal::start_fails;
-use super::reconfigure::outdated;
+use super::reconfigure::{cannot_stop, outdated};
 use super::safety::{StopMode, may_stop};
 use super::{Launch, Slot, Stall, Step, Waiting};
 use crate::crd::PauseBefore;
@@ -129,7 +129,7 @@ pub(super) fn rotate(state: &ClusterState<'_>) -> Option<Step> {
             server: flagged.name.clone(),
             leave,
         },
-        Err(why) => Step::Wait(Waiting::Unsafe(why)),
+        Err(why) => cannot_stop(state, flagged, why),
     })
 }
 

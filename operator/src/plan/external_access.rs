@@ -51,7 +51,8 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     };
     // Also those that a scale-down has yet to remove, because they still vote.
     let slot = state.slots().iter().find(is_due);
-    let slot = slot.or_else(|| unreachable(state))?;
+    let slot = slot.or_else(|| unreachable(state));
+    let slot = slot.or_else(|| leader_of_scale_down(state))?;
     (!is_paused).then(|| Step::ReplaceServer {
         server: slot.name.clone(),
     })
@@ -75,6 +76,14 @@ fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     let leads = |slot: &&Slot| state.leader.is_some_and(|leader| leader.slot == *slot);
     lost.min_by_key(leads)
         .filter(|_| state.slots().iter().any(is_cut_off))
+}
+
+/// The leader, if it is the last server with a lost address and has voters to remove. It may be unable to commit that.
+fn leader_of_scale_down<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
+    let leader = state.leader?.slot;
+    let lost = state.slots().iter().filter(|slot| is_lost(state, slot));
+    let mut surplus = state.desired.unwanted().iter();
+    (lost.eq([leader]) && surplus.any(|slot| state.votes(slot))).then_some(leader)
 }
 
 /// The wait that takes the place of a step which would start a server without its address.

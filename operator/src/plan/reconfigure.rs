@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::cluster_state::{ClusterState, Leader, startable};
 use super::hibernation::takes_changes;
-use super::safety::{StopMode, may_stop, settled};
+use super::safety::{StopMode, Unsafe, may_stop, settled};
 use super::{Slot, Stall, Step, Waiting};
 use crate::crd::PauseBefore;
 use crate::observe::{Peer, RaftData, Resize};
@@ -75,20 +75,23 @@ pub(super) fn scale_down(state: &ClusterState<'_>) -> Option<Step> {
         });
     }
     if let Err(why) = may_stop(state, slot, StopMode::Leave) {
-        // Only the highest ordinal can be removed, so a lower one that does not start has to be repaired first.
-        let stuck = unwanted
-            .iter()
-            .filter(|other| *other != slot)
-            .find_map(|other| {
-                let (agent, error) = (other.name.clone(), state.stuck(other)?.to_owned());
-                Some(Step::Stalled(Stall::Stuck { agent, error }))
-            });
-        return Some(stuck.unwrap_or(Step::Wait(Waiting::Unsafe(why))));
+        return Some(cannot_stop(state, slot, why));
     }
     if leader.slot == slot {
         return transfer_leadership(state, leader);
     }
     Some(Step::RemoveServer { server })
+}
+
+/// The wait for a server that may not stop, or the stall if a surplus server does not start. Only the highest ordinal
+/// can be removed, so that one has to be repaired first.
+pub(super) fn cannot_stop(state: &ClusterState<'_>, slot: &Slot, why: Unsafe) -> Step {
+    let others = state.desired.unwanted().iter();
+    let stuck = others.filter(|other| *other != slot).find_map(|other| {
+        let (agent, error) = (other.name.clone(), state.stuck(other)?.to_owned());
+        Some(Step::Stalled(Stall::Stuck { agent, error }))
+    });
+    stuck.unwrap_or(Step::Wait(Waiting::Unsafe(why)))
 }
 
 /// Starts the missing server with the lowest ordinal and waits until it is a voter before the next

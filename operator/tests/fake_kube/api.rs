@@ -566,7 +566,7 @@ impl World {
                 own["Meta"] = self.node_meta(&pod);
                 return ok(&own);
             }
-            "/v1/agent/members" => return ok(&controllers::members(&answers)),
+            "/v1/agent/members" => return ok(&controllers::members(&answers, &self.advertised)),
             "/v1/agent/ready" => return (StatusCode::OK, "ready".to_owned()),
             "/v1/operator/autopilot/state" => return ok(&json!({"Servers": {}})),
             "/v1/catalog/nodes" => return ok(&self.catalog_nodes()),

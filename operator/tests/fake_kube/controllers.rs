@@ -1,5 +1,7 @@
 //! The StatefulSet controller, the kubelets and the disruption budget.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator::observe::{Answers, RaftRole};
 use serde_json::{Value, json};
@@ -369,7 +371,7 @@ pub(super) fn own(name: &str, answers: &Answers) -> Value {
 }
 
 /// `/v1/agent/members`.
-pub(super) fn members(answers: &Answers) -> Value {
+pub(super) fn members(answers: &Answers, advertised: &BTreeMap<String, Value>) -> Value {
     let member = |seen: &operator::observe::GossipMember| {
         use operator::observe::GossipStatus::{Alive, Failed, Leaving, Left};
         let status = match seen.status {
@@ -378,7 +380,8 @@ pub(super) fn members(answers: &Answers) -> Value {
             Left => 3,
             Failed => 4,
         };
-        json!({"Name": seen.name, "Addr": "10.0.0.1", "Port": 8301, "Status": status, "Tags": tags(seen.server, seen.bootstrap, seen.cluster)})
+        let address = advertised.get(&seen.name).and_then(Value::as_str);
+        json!({"Name": seen.name, "Addr": address.unwrap_or("10.0.0.1"), "Port": 8301, "Status": status, "Tags": tags(seen.server, seen.bootstrap, seen.cluster)})
     };
     answers.members.iter().map(member).collect()
 }

@@ -428,6 +428,11 @@ impl Run {
             self.story.push("a person corrects spec.config".into());
             return world.change("config", json!({}));
         }
+        if let Some((_, rest)) = text.split_once("set spec.servers to ") {
+            self.servers = rest[..1].parse().unwrap();
+            self.story.push("a person sets spec.servers".into());
+            return world.change("servers", json!(self.servers));
+        }
         let code = text
             .split("\"token\":\"")
             .nth(1)
@@ -548,7 +553,9 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
 
 /// Seeds that once failed, without [`Run::races`] and with them.
 const FOUND: [u64; 6] = [374, 549, 1059, 1204, 1625, 1820];
-const FOUND_WITH_RACES: [u64; 6] = [62, 378, 634, 831, 1706, 1790];
+const FOUND_WITH_RACES: [u64; 12] = [
+    62, 378, 634, 831, 1706, 1790, 3394, 3431, 3454, 4073, 4234, 4657,
+];
 
 #[test]
 fn safety_rules_hold_under_random_faults() {

@@ -4,6 +4,7 @@ use http::Method;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::PropagationPolicy;
+use serde_json::json;
 use uuid::Uuid;
 
 use super::agents::{EXPIRED, Target, transfer_path};
@@ -350,11 +351,21 @@ impl Kube {
                 "the StatefulSet still owns volume claims that would be deleted with it",
             );
         }
+        // Only a server that runs can say that it has no data. Without this record, it would be started again.
+        let note =
+            json!({"metadata": {"annotations": {names::RESERVED_BY: self.cluster.metadata.uid}}});
+        let uid = set.metadata.uid.clone();
+        for number in 1..replica_count(set) {
+            if self.objects.claim(&self.name, number).is_some() {
+                let claim = names::claim(&self.name, number);
+                self.patch_claim(&claim, note.clone()).await?;
+            }
+        }
         let name = names::server(&self.name);
         self.delete(
             Kind::StatefulSet,
             &name,
-            set.metadata.uid.as_ref(),
+            uid.as_ref(),
             PropagationPolicy::Foreground,
         )
         .await
@@ -365,7 +376,7 @@ impl Kube {
     async fn set_aside(&self, server: &str, cluster: Uuid) -> Result<(), Error> {
         let number = self.number(server)?;
         let mut config = self.config().await?;
-        config.value["data"][names::SET_ASIDE] = serde_json::json!(cluster.to_string());
+        config.value["data"][names::SET_ASIDE] = json!(cluster.to_string());
         self.put(&config).await?;
         self.recreate_pod(number).await
     }

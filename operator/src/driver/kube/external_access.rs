@@ -4,7 +4,7 @@
 //! reach each other there.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use k8s_openapi::api::core::v1::{ConfigMap, LoadBalancerIngress, Pod, PodSpec, Service};
 use kube::ResourceExt as _;
@@ -239,7 +239,13 @@ impl Kube {
             let Some(slot) = self.desired.server_slots.get(ordinal) else {
                 continue;
             };
-            if balancers.has_lost(ordinal, pod) {
+            let answers = observed.servers.get(&slot.name);
+            let own = answers.and_then(|agent| agent.answers.as_ref()?.member(&slot.name));
+            let advertised = own.and_then(|own| own.address.parse::<SocketAddr>().ok());
+            // A container that restarts in its pod reads the new address, too.
+            let current = recorded_address(&balancers.data, ordinal);
+            let is_current = advertised.is_some_and(|address| Some(address.ip()) == current);
+            if balancers.has_lost(ordinal, pod) && !is_current {
                 addresses.lost.push(slot.name.clone());
                 let process = observed.servers.get_mut(&slot.name);
                 if let Some(Process::Running(running)) = process.map(|agent| &mut agent.process) {

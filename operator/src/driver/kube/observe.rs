@@ -180,6 +180,7 @@ impl KubeObjects {
             observed.expired = expired.map(|(node, _)| node.clone()).collect();
         }
         let server_set = names::server(own);
+        let is_formed = answers.values().any(|one| one.cluster.is_some());
         for (number, slot) in desired.server_slots.iter().enumerate() {
             let pod = self.pod(&server_set, number);
             let mut process = self.process(self.servers.as_ref(), pod, number, now);
@@ -203,7 +204,7 @@ impl KubeObjects {
             let agent = Agent {
                 silence: self.silence(&process, &slot.name),
                 process,
-                raft_data: self.raft_data(cluster, &bootstrap_state, &slot.name, number),
+                raft_data: self.raft_data(cluster, &bootstrap_state, &slot.name, number, is_formed),
                 moved_aside: self.moved_aside(own, number),
                 answers: answers.remove(&slot.name),
             };
@@ -330,13 +331,14 @@ impl KubeObjects {
     }
 
     /// What the claim says about the data on the volume: it may have data, unless it was created
-    /// for a bootstrap that is not complete.
+    /// for a bootstrap that is not complete. `is_formed`: whether an agent reports a cluster.
     fn raft_data(
         &self,
         cluster: &ConsulCluster,
         bootstrap_state: &BootstrapState,
         slot: &str,
         number: usize,
+        is_formed: bool,
     ) -> RaftData {
         let own = name(&cluster.metadata.name);
         let Some(claim) = self.claim(own, number) else {
@@ -352,18 +354,17 @@ impl KubeObjects {
         if annotation(names::CLUSTER_ID).is_some() {
             return RaftData::Present;
         }
+        let uid = cluster.metadata.uid.as_ref();
+        let was_empty = uid.is_some() && annotation(names::RESERVED_BY) == uid;
         match bootstrap_state {
             // No client had access before the cluster ID was recorded, so data that the first
             // server lost is not missed.
             BootstrapState::Reserved(reserved) if reserved == slot => RaftData::Blank,
+            // Its server was stopped without data, and there is no cluster from which it could get any.
+            BootstrapState::Reserved(_) if was_empty && !is_formed => RaftData::Blank,
             // Created by an operator that ended before it recorded the bootstrap; no pod has used
             // it.
-            BootstrapState::Open
-                if self.servers.is_none()
-                    && annotation(names::RESERVED_BY) == cluster.metadata.uid.as_ref() =>
-            {
-                RaftData::Blank
-            }
+            BootstrapState::Open if self.servers.is_none() && was_empty => RaftData::Blank,
             _ => RaftData::Present,
         }
     }
