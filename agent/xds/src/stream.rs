@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use crate::discovery::{self, Any, DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use crate::encode::{Kind, Resource};
-use subscription::{Batch, Slot, Subscription};
+use subscription::{Backlog, Batch, Slot, Subscription};
 
 /// Most names of one type that a proxy may subscribe to or report, beyond those that it is configured with.
 const OTHER_NAMES_MAX: usize = 100_000;
@@ -33,6 +33,8 @@ pub struct Stream {
     /// Whether it has replied to a response.
     has_replied: bool,
     responses: u64,
+    /// Counts the changes of the wanted resources.
+    generation: u64,
 }
 
 /// Resources that a proxy has refused.
@@ -61,6 +63,8 @@ impl Stream {
         let mut resources: BTreeMap<_, _> = (resources.into_iter())
             .map(|resource| ((resource.kind, resource.name.clone()), resource))
             .collect();
+        self.generation += 1;
+        let generation = self.generation;
         let may_subscribe = self.of(Kind::Cluster).is_answered && !self.is_running
             || self.of(Kind::Cluster).is_in_flight()
             || self.of(Kind::Listener).is_in_flight();
@@ -68,23 +72,22 @@ impl Stream {
             let is_awaited = matches!(kind, Kind::Endpoints | Kind::Secret);
             subscription.slots.retain(|name, slot| {
                 match resources.remove(&(kind, name.clone())) {
-                    Some(resource) => slot.want(resource),
+                    Some(resource) => slot.want(resource, generation),
                     // A cluster or listener of the last configuration may still need it to finish warming.
                     None if is_awaited && (slot.is_subscribed || may_subscribe) => {}
-                    None => slot.unwant(),
+                    None => slot.unwant(generation),
                 }
                 slot.is_in_use()
             });
         }
-        resources.into_values().for_each(|new| self.update(new));
+        resources.into_values().for_each(|new| self.want(new));
         self.is_configured = true;
     }
 
     /// Replaces one resource.
     pub fn update(&mut self, resource: Arc<Resource>) {
-        let slots = &mut self.types[resource.kind as usize].slots;
-        let slot = slots.entry(resource.name.clone()).or_default();
-        slot.want(resource);
+        self.generation += 1;
+        self.want(resource);
     }
 
     /// Sends rejected listeners again, unless a fallback has replaced them.
@@ -142,6 +145,12 @@ impl Stream {
         Kind::ALL.into_iter().find_map(|kind| self.respond(kind))
     }
 
+    fn want(&mut self, resource: Arc<Resource>) {
+        let slots = &mut self.types[resource.kind as usize].slots;
+        let slot = slots.entry(resource.name.clone()).or_default();
+        slot.want(resource, self.generation);
+    }
+
     fn of(&self, kind: Kind) -> &Subscription {
         &self.types[kind as usize]
     }
@@ -152,10 +161,13 @@ impl Stream {
         endpoints.is_started && is_done(endpoints) && is_done(secrets)
     }
 
-    /// Whether the proxy can use every cluster that it has not rejected. Envoy acknowledges a cluster when it is warm.
-    fn are_clusters_ready(&self) -> bool {
+    /// Which changes of these clusters the proxy has yet to reply to. Envoy acknowledges a cluster when it is warm.
+    fn cluster_backlog(&self, is_relevant: impl Fn(&Resource) -> bool) -> Backlog {
         let clusters = self.of(Kind::Cluster);
-        clusters.is_started && clusters.is_idle() && !self.lacks_endpoints()
+        if !clusters.is_started || self.lacks_endpoints() {
+            return Backlog::EVERYTHING;
+        }
+        clusters.backlog(is_relevant)
     }
 
     /// Whether a cluster has finished warming without its endpoints, which are known by now.
@@ -164,15 +176,16 @@ impl Stream {
         unsent.any(|(slot, _)| !slot.is_sent())
     }
 
-    /// Whether the proxy runs the current listeners, routes and aggregates, so that none refers to an unwanted cluster.
+    /// Whether the proxy runs the current listeners and routes, and has rejected no cluster, so that none refers to an unwanted cluster.
     fn are_references_current(&self) -> bool {
         let listeners = self.of(Kind::Listener);
-        let parts = [Kind::Cluster, Kind::Listener, Kind::Route, Kind::Secret];
+        let parts = [Kind::Listener, Kind::Route, Kind::Secret];
         // On a new stream, the first request of a type may still be on its way. It precedes every reply.
         let is_known = |of: &Subscription| of.is_started || of.slots.is_empty() || self.has_replied;
         let mut parts = parts.into_iter().map(|kind| self.of(kind));
         listeners.is_started
             && listeners.unwanted().next().is_none()
+            && !self.of(Kind::Cluster).keeps_old_version()
             && parts.all(|part| is_known(part) && part.is_applied())
     }
 
@@ -191,22 +204,25 @@ impl Stream {
             // Envoy never finishes its start if a cluster that it is initialising is replaced by one of another type.
             Kind::Cluster if !self.is_running && subscription.is_answered => return None,
             Kind::Cluster => {
-                if !(self.are_clusters_ready() && self.are_references_current()) {
-                    removed.clear();
-                }
+                let backlog = self.cluster_backlog(|_| true);
+                let is_unused = self.are_references_current();
+                removed.retain(|name| is_unused && backlog.follows(&subscription.slots[name]));
                 // An aggregate cluster does not warm: it would take over before its members have endpoints.
-                let has_others = unsent.iter().any(|(_, one)| !one.is_aggregate);
-                if self.is_running && (has_others || self.lacks_endpoints()) {
-                    unsent.retain(|(_, one)| !one.is_aggregate);
+                let members = self.cluster_backlog(|one| !one.is_aggregate);
+                if self.is_running {
+                    unsent.retain(|(slot, one)| !one.is_aggregate || members.admits(slot));
                 }
             }
-            Kind::Listener | Kind::Route if !self.are_clusters_ready() => {
+            Kind::Listener | Kind::Route => {
+                let backlog = self.cluster_backlog(|_| true);
                 let is_needed = |slot: &Slot| slot.is_sent() || kind == Kind::Route;
-                unsent.retain(|(slot, one)| one.has_intentions && is_needed(slot));
-                removed.clear();
-                is_due = false;
+                unsent.retain(|(slot, one)| {
+                    backlog.admits(slot) || one.has_intentions && is_needed(slot)
+                });
+                removed.retain(|name| backlog.follows(&subscription.slots[name]));
+                is_due &= backlog.is_empty() && !self.of(Kind::Cluster).awaits_first_response();
             }
-            Kind::Listener | Kind::Route | Kind::Endpoints | Kind::Secret => {}
+            Kind::Endpoints | Kind::Secret => {}
         }
         if let Some(alone) = unsent.iter().find(|(slot, _)| slot.is_troubled()) {
             // Removals go first: a listener may have been rejected because another one still has its address.

@@ -22,6 +22,17 @@ pub(super) struct Subscription {
     pub(super) is_answered: bool,
     pub(super) slots: BTreeMap<Arc<str>, Slot>,
     in_flight: Option<Batch>,
+    /// The generation of the oldest change in that response; 0 if it has no resources.
+    in_flight_since: u64,
+}
+
+/// The changes of clusters that the proxy has not replied to. What may refer to clusters waits only for the changes
+/// that are no newer than itself, so that a cluster that changes all the time holds up nothing.
+pub(super) struct Backlog {
+    /// The generation of the oldest.
+    oldest: Option<u64>,
+    /// Whether the proxy may have no version of one of these clusters.
+    has_new: bool,
 }
 
 /// The content of a response.
@@ -39,6 +50,15 @@ pub(super) struct Slot {
     sent: Option<u128>,
     pub(super) is_subscribed: bool,
     trouble: Option<Trouble>,
+    /// The generation of the last change of `wanted`.
+    changed: u64,
+    /// The generation of the oldest change that the proxy lacks, if it lacks one.
+    behind_since: u64,
+    /// Whether it is a cluster of an earlier stream. This one knows neither its members nor its endpoints, so everything
+    /// waits for its first change.
+    is_inherited: bool,
+    /// Whether the proxy has accepted some version on this stream.
+    is_accepted: bool,
 }
 
 /// What became of the wanted version of a resource.
@@ -52,18 +72,63 @@ enum Trouble {
     Rejected,
 }
 
+impl Backlog {
+    /// It admits nothing.
+    pub(super) const EVERYTHING: Self = Self {
+        oldest: Some(0),
+        has_new: true,
+    };
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.oldest.is_none()
+    }
+
+    /// Whether all of it is newer than the last change of a slot. What an earlier stream left changed in generation 1.
+    pub(super) fn follows(&self, slot: &Slot) -> bool {
+        self.oldest
+            .is_none_or(|oldest| slot.changed.max(1) < oldest)
+    }
+
+    /// Whether a resource may be sent. One that keeps changing, too, waits once, and then only for new clusters.
+    pub(super) fn admits(&self, slot: &Slot) -> bool {
+        self.follows(slot) || !self.has_new && self.oldest > Some(slot.behind_since)
+    }
+}
+
 impl Slot {
-    pub(super) fn want(&mut self, resource: Arc<Resource>) {
+    pub(super) fn want(&mut self, resource: Arc<Resource>, generation: u64) {
         match &self.wanted {
             Some(old) if resource.is_placeholder && !old.is_placeholder => return,
-            Some(old) if old.version == resource.version => {}
-            _ => self.trouble = None,
+            Some(old)
+                if old.version == resource.version
+                    && old.is_placeholder == resource.is_placeholder => {}
+            old => {
+                let is_same = old
+                    .as_ref()
+                    .is_some_and(|old| old.version == resource.version);
+                self.record_change(generation);
+                self.trouble = self.trouble.filter(|_| is_same);
+            }
         }
         self.wanted = Some(resource);
     }
 
-    pub(super) fn unwant(&mut self) {
+    pub(super) fn unwant(&mut self, generation: u64) {
+        if self.wanted.is_some() {
+            self.record_change(generation);
+        }
         (self.wanted, self.trouble) = (None, None);
+    }
+
+    fn record_change(&mut self, generation: u64) {
+        let is_behind = match self.wanted {
+            Some(_) => self.unsent().is_some() || self.trouble == Some(Trouble::Rejected),
+            None => self.is_sent(),
+        };
+        if !is_behind && !self.is_inherited {
+            self.behind_since = generation;
+        }
+        self.changed = generation;
     }
 
     /// Makes the resource be sent again, if it was sent.
@@ -124,6 +189,23 @@ impl Subscription {
         due.map(|(name, _)| name)
     }
 
+    /// The response in flight, and those unsent resources that are relevant.
+    pub(super) fn backlog(&self, is_relevant: impl Fn(&Resource) -> bool) -> Backlog {
+        let unsent = || {
+            self.unsent()
+                .filter(|(_, one)| is_relevant(one))
+                .map(|(slot, _)| slot)
+        };
+        let in_flight = self.in_flight.iter().flat_map(|batch| &batch.resources);
+        let mut in_flight = in_flight.map(|one| self.slots.get(&one.name));
+        let since = self.is_in_flight().then_some(self.in_flight_since);
+        Backlog {
+            oldest: unsent().map(|slot| slot.behind_since).chain(since).min(),
+            has_new: unsent().any(|slot| !slot.is_accepted)
+                || in_flight.any(|slot| slot.is_none_or(|slot| !slot.is_accepted)),
+        }
+    }
+
     pub(super) fn is_in_flight(&self) -> bool {
         self.in_flight.is_some()
     }
@@ -140,8 +222,13 @@ impl Subscription {
 
     /// Whether the proxy runs the wanted version, or the fallback, of everything that it has subscribed to.
     pub(super) fn is_applied(&self) -> bool {
-        let mut slots = self.subscribed();
-        self.is_idle() && slots.all(|(_, slot)| slot.trouble != Some(Trouble::Rejected))
+        self.is_idle() && !self.keeps_old_version()
+    }
+
+    /// Whether the proxy has rejected something that no fallback has replaced.
+    pub(super) fn keeps_old_version(&self) -> bool {
+        let mut troubles = self.subscribed().filter_map(|(_, slot)| slot.trouble);
+        troubles.any(|trouble| trouble == Trouble::Rejected)
     }
 
     /// Whether the proxy has rejected the wanted version of something that it has subscribed to.
@@ -161,9 +248,12 @@ impl Subscription {
 
     /// Records a response.
     pub(super) fn send(&mut self, batch: Batch) {
-        for resource in &batch.resources {
-            self.slot(&resource.name).sent = Some(resource.version);
-        }
+        let since = batch.resources.iter().map(|resource| {
+            let slot = self.slot(&resource.name);
+            (slot.sent, slot.is_inherited) = (Some(resource.version), false);
+            slot.behind_since
+        });
+        self.in_flight_since = since.min().unwrap_or(0);
         for name in &batch.removed {
             self.slot(name).sent = (!self.is_wildcard).then_some(ABSENT);
         }
@@ -182,6 +272,9 @@ impl Subscription {
     ) -> Option<Rejection> {
         let nonce = request.response_nonce.parse().ok();
         let replied = self.in_flight.take_if(|batch| Some(batch.nonce) == nonce);
+        if let (Some(batch), None) = (&replied, &request.error_detail) {
+            self.accept(batch);
+        }
         let rejection = (replied.zip(request.error_detail.as_ref()))
             .and_then(|(batch, error)| self.reject(kind, &batch, &error.message));
 
@@ -207,7 +300,11 @@ impl Subscription {
         if is_first {
             self.is_answered = !request.initial_resource_versions.is_empty();
             for (name, version) in &request.initial_resource_versions {
-                self.slot(name).sent = Some(match kind {
+                let slot = self.slot(name);
+                if kind == Kind::Cluster {
+                    (slot.is_inherited, slot.behind_since) = (true, 0);
+                }
+                slot.sent = Some(match kind {
                     // The proxy may have a cluster that waits for them.
                     Kind::Endpoints => OUTDATED,
                     _ => u128::from_str_radix(version, 16).unwrap_or(OUTDATED),
@@ -215,6 +312,14 @@ impl Subscription {
             }
         }
         rejection
+    }
+
+    fn accept(&mut self, batch: &Batch) {
+        for resource in &batch.resources {
+            if let Some(slot) = self.slots.get_mut(&resource.name) {
+                slot.is_accepted = true;
+            }
+        }
     }
 
     /// Envoy may have applied all, some or none of a response that it rejects.
@@ -238,6 +343,7 @@ impl Subscription {
                 versions.any(|one| one.version == resource.version)
             };
             slot.outdate();
+            slot.behind_since = slot.behind_since.min(self.in_flight_since);
             if slot.wanted.as_ref().is_some_and(is_current) {
                 has_fallback = resource.fallback.is_some();
                 slot.trouble = Some(match (resources.len(), has_fallback) {

@@ -335,3 +335,53 @@ fn the_removals_of_a_rejected_response_are_sent_again() {
     proxy.nack(Listener);
     proxy.gets(&[]);
 }
+
+#[test]
+fn a_cluster_that_keeps_changing_does_not_hold_up_the_first_listeners_and_routes() {
+    let mut proxy = Proxy::default();
+    proxy.configure(config("a", "1"));
+    proxy.subscribe(Cluster, &[]);
+    proxy.gets(&["Cluster a"]);
+    proxy.ack(Cluster);
+    proxy.stream.update(Arc::new(resource(Cluster, "a", "2")));
+    proxy.subscribe(Listener, &[]);
+    proxy.gets(&["Cluster a2", "Listener l"]);
+    proxy.stream.update(Arc::new(resource(Cluster, "new", "")));
+    proxy.subscribe(Route, &["r"]);
+    proxy.gets(&["Route r1"]);
+}
+
+#[test]
+fn a_cluster_that_keeps_changing_holds_up_no_failover_route_or_removal() {
+    let mut proxy = Proxy::running();
+    let mut round = |number: u8, replies: &[Kind], expected: &[&str]| {
+        let mut new = config("member", "2");
+        new.push(resource(Cluster, "busy", &number.to_string()));
+        new.push(Resource {
+            is_aggregate: true,
+            ..resource(Cluster, "failover", "")
+        });
+        proxy.configure(new);
+        replies.iter().for_each(|kind| proxy.ack(*kind));
+        proxy.gets(expected);
+    };
+    round(1, &[], &["Cluster busy1 member"]);
+    round(2, &[Cluster], &["Cluster busy2 failover"]);
+    round(3, &[Cluster], &["Cluster busy3", "Route r2"]);
+    round(4, &[Cluster, Route], &["Cluster busy4 -a"]);
+}
+
+#[test]
+fn a_route_that_keeps_changing_with_its_cluster_waits_once() {
+    let mut proxy = Proxy::running();
+    let changed = |content: &str| {
+        let mut new = config("a", content);
+        new[0] = resource(Cluster, "a", content);
+        new
+    };
+    proxy.configure(changed("2"));
+    proxy.gets(&["Cluster a2", "Endpoints a"]);
+    proxy.configure(changed("3"));
+    proxy.ack(Cluster);
+    proxy.gets(&["Cluster a3", "Route r3"]);
+}
