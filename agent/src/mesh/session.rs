@@ -15,7 +15,7 @@ use crate::node::Node;
 use agent_xds::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use agent_xds::{Rejection, Stream};
 
-/// Pause before a rejected listener is sent again. Its port may be free by then.
+/// Pause before a rejected resource is sent again. Its port may be free by then, or its file be there.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// The state of one stream.
@@ -28,7 +28,7 @@ pub(super) struct Session {
     started: Instant,
     /// Known from the first request on.
     proxy: Option<(Proxy, Recorder)>,
-    /// When rejected listeners are sent again.
+    /// When rejected resources are sent again.
     next_retry: Option<Instant>,
 }
 
@@ -68,8 +68,8 @@ impl Session {
                 biased;
                 () = changed(proxy, self.started + START_TIME_MAX) => None,
                 () = until(self.next_retry) => {
-                    self.next_retry = None;
-                    self.stream.retry_listeners();
+                    self.next_retry = self.stream.has_rejection().then(|| Instant::now() + RETRY_PAUSE);
+                    self.stream.retry_rejected();
                     continue;
                 }
                 request = self.requests.message(), if is_reading => match request? {

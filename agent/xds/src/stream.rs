@@ -90,8 +90,9 @@ impl Stream {
         self.want(resource);
     }
 
-    /// Sends rejected listeners again, unless a fallback has replaced them.
-    pub fn retry_listeners(&mut self) {
+    /// Sends rejected clusters and listeners again, unless a fallback has replaced them. The cause may be a port or a file.
+    pub fn retry_rejected(&mut self) {
+        self.types[Kind::Cluster as usize].retry();
         self.types[Kind::Listener as usize].retry();
     }
 

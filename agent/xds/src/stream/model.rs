@@ -54,7 +54,7 @@ enum Event {
     Resolve,
     /// All messages arrive.
     Quiet,
-    RetryListeners,
+    RetryRejected,
     Reconnect,
     Restart,
 }
@@ -201,7 +201,7 @@ impl Run {
             }
             Event::Resolve => self.envoy.resolve(),
             Event::Quiet => self.deliver_all(),
-            Event::RetryListeners => self.stream.retry_listeners(),
+            Event::RetryRejected => self.stream.retry_rejected(),
             Event::Reconnect if self.envoy.has_unreported => {}
             Event::Reconnect => {
                 self.has_reconnected = true;
@@ -347,7 +347,7 @@ fn story(flawed_percent: u32, reconnects: u32) -> impl Strategy<Value = (Mesh, V
         15 => Just(Event::Request),
         3 => Just(Event::Resolve),
         3 => Just(Event::Quiet),
-        1 => Just(Event::RetryListeners),
+        1 => Just(Event::RetryRejected),
         1 => Just(Event::Restart),
         reconnects => Just(Event::Reconnect),
     ];

@@ -70,6 +70,8 @@ enum Trouble {
     Replaced,
     /// So was its fallback, or it has none.
     Rejected,
+    /// It was rejected, and is sent again.
+    Retried,
 }
 
 impl Backlog {
@@ -138,7 +140,7 @@ impl Slot {
 
     fn retry(&mut self) {
         if self.trouble == Some(Trouble::Rejected) {
-            self.trouble = Some(Trouble::Suspected);
+            self.trouble = Some(Trouble::Retried);
         }
     }
 
@@ -160,7 +162,7 @@ impl Slot {
     fn unsent(&self) -> Option<&Arc<Resource>> {
         let wanted = self.wanted.as_ref()?;
         let wanted = match self.trouble {
-            None | Some(Trouble::Suspected) => wanted,
+            None | Some(Trouble::Suspected | Trouble::Retried) => wanted,
             Some(Trouble::Replaced) => wanted.fallback.as_ref()?,
             Some(Trouble::Rejected) => return None,
         };
@@ -228,7 +230,7 @@ impl Subscription {
     /// Whether the proxy has rejected something that no fallback has replaced.
     pub(super) fn keeps_old_version(&self) -> bool {
         let mut troubles = self.subscribed().filter_map(|(_, slot)| slot.trouble);
-        troubles.any(|trouble| trouble == Trouble::Rejected)
+        troubles.any(|trouble| matches!(trouble, Trouble::Rejected | Trouble::Retried))
     }
 
     /// Whether the proxy has rejected the wanted version of something that it has subscribed to.
@@ -318,6 +320,12 @@ impl Subscription {
         for resource in &batch.resources {
             if let Some(slot) = self.slots.get_mut(&resource.name) {
                 slot.is_accepted = true;
+                let is_wanted = slot
+                    .wanted
+                    .as_ref()
+                    .is_some_and(|one| one.version == resource.version);
+                slot.trouble
+                    .take_if(|trouble| is_wanted && *trouble == Trouble::Retried);
             }
         }
     }

@@ -177,7 +177,7 @@ fn a_slow_proxy_skips_versions() {
 }
 
 #[test]
-fn a_rejected_cluster_holds_up_nothing_else_and_is_sent_again_only_when_it_changes() {
+fn a_rejected_cluster_holds_up_nothing_else_and_is_sent_again_when_it_changes() {
     let mut proxy = Proxy::running();
     let mut new = config("a", "2");
     new.extend([resource(Cluster, "bad", "1"), resource(Cluster, "good", "")]);
@@ -289,7 +289,7 @@ fn a_rejected_listener_is_sent_again_on_request() {
     proxy.gets(&["Listener busy", "Route r1"]);
     proxy.nack(Listener);
     proxy.gets(&[]);
-    proxy.stream.retry_listeners();
+    proxy.stream.retry_rejected();
     proxy.gets(&["Listener busy"]);
 }
 
@@ -384,4 +384,17 @@ fn a_route_that_keeps_changing_with_its_cluster_waits_once() {
     proxy.configure(changed("3"));
     proxy.ack(Cluster);
     proxy.gets(&["Cluster a3", "Route r3"]);
+}
+
+#[test]
+fn a_rejected_cluster_is_sent_again_on_request_and_counts_as_rejected_until_it_is_accepted() {
+    let mut proxy = Proxy::running();
+    proxy.stream.update(Arc::new(resource(Cluster, "tls", "")));
+    proxy.gets(&["Cluster tls"]);
+    proxy.nack(Cluster);
+    proxy.stream.retry_rejected();
+    proxy.gets(&["Cluster tls"]);
+    assert!(proxy.stream.has_rejection());
+    proxy.ack(Cluster);
+    assert!(!proxy.stream.has_rejection());
 }
