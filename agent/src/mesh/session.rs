@@ -13,7 +13,7 @@ use super::proxy::{Proxy, START_TIME_MAX};
 use super::status::Recorder;
 use crate::node::Node;
 use agent_xds::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
-use agent_xds::{Rejection, Stream};
+use agent_xds::{Kind, Rejection, Stream};
 
 /// Pause before a rejected resource is sent again. Its port may be free by then, or its file be there.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -120,11 +120,14 @@ impl Session {
     fn handle_rejection(&mut self, rejection: &Rejection) {
         self.plane.metrics.count("xds.server.rejections", &[]);
         self.next_retry.get_or_insert(Instant::now() + RETRY_PAUSE);
-        let effect = match rejection.has_fallback {
-            true => {
+        let effect = match (rejection.has_fallback, rejection.kind) {
+            (true, Kind::Secret) => {
+                "gets the last good certificate instead, or one from the mesh's CA"
+            }
+            (true, _) => {
                 "gets it without access logs and tracing, and with the permissions of intentions denied"
             }
-            false => "keeps the version that it has",
+            (false, _) => "keeps the version that it has",
         };
         let (kind, name, message) = (rejection.kind, &rejection.name, &rejection.message);
         tracing::error!(target: "envoy", proxy = self.id(), "Envoy has rejected the {kind:?} {name:?}, and {effect}: {message:.2000}");

@@ -91,7 +91,9 @@ impl Stream {
     }
 
     /// Sends rejected clusters and listeners again, unless a fallback has replaced them. The cause may be a port or a file.
+    /// Secrets are sent again only if one has.
     pub fn retry_rejected(&mut self) {
+        self.types[Kind::Secret as usize].retry_replaced();
         self.types[Kind::Cluster as usize].retry();
         self.types[Kind::Listener as usize].retry();
     }
@@ -225,7 +227,14 @@ impl Stream {
             }
             Kind::Endpoints | Kind::Secret => {}
         }
-        if let Some(alone) = unsent.iter().find(|(slot, _)| slot.is_troubled()) {
+        // Envoy rejects other secrets of a listener as long as it holds a bad one: that is replaced before any other is sent.
+        let is_doubtful = |one: &Resource| kind == Kind::Secret && one.fallback.is_some();
+        let alone = (unsent.iter().find(|(slot, _)| slot.is_replaced())).or_else(|| {
+            unsent
+                .iter()
+                .find(|(slot, one)| slot.is_troubled() || is_doubtful(one))
+        });
+        if let Some(alone) = alone {
             // Removals go first: a listener may have been rejected because another one still has its address.
             unsent = removed.is_empty().then_some(*alone).into_iter().collect();
         }

@@ -10,6 +10,9 @@ use crate::http::request::Request;
 use crate::http::response::{Response, Value};
 use crate::http::result_filter::ResultFilter;
 use crate::http::{Api, Server};
+use agent_client::tls::issue::Pair;
+use agent_client::tls::pem::check_pair;
+use agent_state::entries::binding::INLINE_CERTIFICATE;
 use agent_state::entries::{self, ConfigEntry};
 use agent_state::filter::schema::Schema;
 use agent_state::{Answer, Command, ConfigEntryCommand, Outcome, Query};
@@ -49,9 +52,23 @@ pub(crate) async fn apply<A: Api>(
     Ok(response)
 }
 
+/// Warns of an `inline-certificate` whose key cannot be used with its certificate.
+fn key_warning(entry: &serde_json::Value) -> Option<&'static str> {
+    let text = |field: &str| entry[field].as_str().unwrap_or_default().to_owned();
+    let pair = || Pair {
+        cert: text("Certificate"),
+        key: text("PrivateKey"),
+    };
+    (entry["Kind"] == INLINE_CERTIFICATE && check_pair(&pair()).is_err()).then_some(
+        "PrivateKey does not match Certificate, or is not an RSA (2048 to 4096 bits), P-256 or P-384 key: gateways may reject this certificate",
+    )
+}
+
 /// The fields of an entry that proxies do not apply, as the value of a header; empty if there are none.
 fn warning(entry: &ConfigEntry) -> String {
-    let mut all = agent_xds::entry_warnings(&entries::body(entry));
+    let body = entries::body(entry);
+    let mut all = agent_xds::entry_warnings(&body);
+    all.extend(key_warning(&body).map(str::to_owned));
     if all.len() > WARNINGS_MAX {
         let more = all.split_off(WARNINGS_MAX).len();
         all.push(format!("{more} more fields are not applied"));
@@ -159,5 +176,22 @@ pub(crate) async fn change<A: Api>(
     match server.apply(Command::CheckedEntry(step)).await? {
         Outcome::Bool(done) => Ok(done),
         _ => Err(unexpected()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_of_another_certificate_is_warned_about() {
+        let [own, other] =
+            ["a", "b"].map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
+        let warns = |key: &rcgen::KeyPair| {
+            let entry = serde_json::json!({"Kind": INLINE_CERTIFICATE, "Name": "a", "Certificate": own.cert.pem(), "PrivateKey": key.serialize_pem()});
+            warning(&entries::read(entry).unwrap())
+        };
+        assert_eq!(warns(&own.signing_key), "");
+        assert!(warns(&other.signing_key).starts_with("PrivateKey does not match"));
     }
 }

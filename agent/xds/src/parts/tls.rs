@@ -40,7 +40,8 @@ impl Builder<'_> {
         else {
             return None;
         };
-        self.add_certificate(secret, certificate, private_key);
+        let own = self::certificate(secret, "inline_string", certificate, private_key);
+        self.add(Kind::Secret, own);
         let trusted = json!({"trusted_ca": {"inline_string": self.roots}});
         self.add(
             Kind::Secret,
@@ -64,18 +65,6 @@ impl Builder<'_> {
         }
     }
 
-    /// Adds a certificate and its key, both in PEM, as a secret.
-    pub(crate) fn add_certificate(&mut self, secret: &str, certificate: &str, private_key: &str) {
-        let pair = json!({
-            "certificate_chain": {"inline_string": certificate},
-            "private_key": {"inline_string": private_key},
-        });
-        self.add(
-            Kind::Secret,
-            json!({"name": secret, "tls_certificate": pair}),
-        );
-    }
-
     /// The transport socket of a listener that accepts members of the mesh only.
     pub(crate) fn incoming_tls(&self, certificate: &str, protocol: Protocol) -> Value {
         let settings = &self.mesh.tls.incoming;
@@ -97,6 +86,12 @@ impl Builder<'_> {
         });
         upstream(json!({"common_tls_context": common, "sni": sni}))
     }
+}
+
+/// A secret with a certificate and its key. `source` is the field of Envoy's `DataSource` that has them.
+pub(crate) fn certificate(name: &str, source: &str, chain: &str, private_key: &str) -> Value {
+    let pair = json!({"certificate_chain": {source: chain}, "private_key": {source: private_key}});
+    json!({"name": name, "tls_certificate": pair})
 }
 
 /// Refers to a secret of this stream. Without the secret nothing could connect, so Envoy waits for it without a limit.

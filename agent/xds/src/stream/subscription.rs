@@ -59,6 +59,8 @@ pub(super) struct Slot {
     is_inherited: bool,
     /// Whether the proxy has accepted some version on this stream.
     is_accepted: bool,
+    /// Of a secret with a fallback: the version that the proxy has accepted last. It is tried before the fallback.
+    last_good: Option<Arc<Resource>>,
 }
 
 /// What became of the wanted version of a resource.
@@ -154,6 +156,10 @@ impl Slot {
         self.trouble.is_some()
     }
 
+    pub(super) fn is_replaced(&self) -> bool {
+        self.trouble == Some(Trouble::Replaced)
+    }
+
     pub(super) fn is_in_use(&self) -> bool {
         self.wanted.is_some() || self.sent.is_some() || self.is_subscribed
     }
@@ -163,7 +169,7 @@ impl Slot {
         let wanted = self.wanted.as_ref()?;
         let wanted = match self.trouble {
             None | Some(Trouble::Suspected | Trouble::Retried) => wanted,
-            Some(Trouble::Replaced) => wanted.fallback.as_ref()?,
+            Some(Trouble::Replaced) => self.last_good.as_ref().or(wanted.fallback.as_ref())?,
             Some(Trouble::Rejected) => return None,
         };
         let has_it = |sent: u128| sent == wanted.version || wanted.is_placeholder;
@@ -244,6 +250,14 @@ impl Subscription {
         self.slots.values_mut().for_each(Slot::retry);
     }
 
+    /// Sends resources again whose fallback the proxy runs. Envoy accepts unchecked the secret that it has got last.
+    pub(super) fn retry_replaced(&mut self) {
+        if self.is_idle() {
+            let replaced = self.slots.values_mut().filter(|slot| slot.is_replaced());
+            replaced.for_each(|slot| slot.trouble = Some(Trouble::Retried));
+        }
+    }
+
     pub(super) fn slot(&mut self, name: &str) -> &mut Slot {
         self.slots.entry(name.into()).or_default()
     }
@@ -320,6 +334,9 @@ impl Subscription {
         for resource in &batch.resources {
             if let Some(slot) = self.slots.get_mut(&resource.name) {
                 slot.is_accepted = true;
+                if resource.kind == Kind::Secret && resource.fallback.is_some() {
+                    slot.last_good = Some(resource.clone());
+                }
                 let is_wanted = slot
                     .wanted
                     .as_ref()
@@ -352,6 +369,8 @@ impl Subscription {
             };
             slot.outdate();
             slot.behind_since = slot.behind_since.min(self.in_flight_since);
+            slot.last_good
+                .take_if(|good| good.version == resource.version);
             if slot.wanted.as_ref().is_some_and(is_current) {
                 has_fallback = resource.fallback.is_some();
                 slot.trouble = Some(match (resources.len(), has_fallback) {

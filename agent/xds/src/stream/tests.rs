@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::discovery::ErrorDetail;
-use Kind::{Cluster, Endpoints, Listener, Route};
+use Kind::{Cluster, Endpoints, Listener, Route, Secret};
 
 /// A stream with the proxy's side of it.
 #[derive(Default)]
@@ -397,4 +397,41 @@ fn a_rejected_cluster_is_sent_again_on_request_and_counts_as_rejected_until_it_i
     assert!(proxy.stream.has_rejection());
     proxy.ack(Cluster);
     assert!(!proxy.stream.has_rejection());
+}
+
+#[test]
+fn a_rejected_certificate_is_replaced_before_another_one_is_sent() {
+    let certificate = |name: &str, content: &str| {
+        let fallback = Some(Arc::new(resource(Secret, name, "-leaf")));
+        Arc::new(Resource {
+            fallback,
+            ..resource(Secret, name, content)
+        })
+    };
+    let mut proxy = Proxy::running();
+    proxy.stream.update(certificate("a", "-bad"));
+    proxy.stream.update(certificate("b", "1"));
+    proxy.subscribe(Secret, &["a", "b"]);
+    proxy.gets(&["Secret a-bad"]);
+    assert_eq!(&*proxy.nack(Secret).unwrap().name, "a");
+    // Envoy would accept the same secret again.
+    proxy.stream.retry_rejected();
+    proxy.gets(&["Secret a-leaf"]);
+    proxy.ack(Secret);
+    proxy.gets(&["Secret b1"]);
+    proxy.ack(Secret);
+    assert!(proxy.stream.has_rejection());
+
+    // Its files are repaired.
+    proxy.stream.retry_rejected();
+    proxy.gets(&["Secret a-bad"]);
+    proxy.ack(Secret);
+    assert!(!proxy.stream.has_rejection());
+
+    proxy.stream.update(certificate("b", "-bad"));
+    proxy.gets(&["Secret b-bad"]);
+    proxy.nack(Secret);
+    proxy.gets(&["Secret b1"]);
+    proxy.nack(Secret);
+    proxy.gets(&["Secret b-leaf"]);
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Listener;
 use crate::config::Builder;
 use crate::encode::Kind;
+use crate::facts::{Fact, Need};
 use crate::model::{ApiGateway, Certificate, Read as _, Sds, Tls};
 use crate::parts::Protocol;
 use crate::parts::tls::{self, OWN_CERTIFICATE};
@@ -107,15 +108,26 @@ fn shows_leaf(settings: &Tls, listener: &Listener<'_>) -> bool {
 fn add_secret(builder: &mut Builder<'_>, kind: &'static str, name: &str) -> String {
     let entry = Certificate::from_json(builder.view.stored(kind, name));
     let secret = format!("{kind}~{}", name.to_lowercase());
-    let (certificate, key) = (&entry.certificate, &entry.private_key);
-    if kind == FILE_CERTIFICATE {
-        let files = json!({"certificate_chain": {"filename": certificate}, "private_key": {"filename": key}});
-        builder.add(
-            Kind::Secret,
-            json!({"name": secret, "tls_certificate": files}),
-        );
+    let source = if kind == FILE_CERTIFICATE {
+        "filename"
     } else {
-        builder.add_certificate(&secret, certificate, key);
+        "inline_string"
+    };
+    let own = tls::certificate(&secret, source, &entry.certificate, &entry.private_key);
+    // Envoy keeps a secret that it has rejected, which then fails each listener that has it. Only another one removes it.
+    let leaf = Need::Leaf {
+        service: builder.identity().to_owned(),
+        hosts: Vec::new(),
+    };
+    match builder.view.get(leaf) {
+        Some(Fact::Leaf {
+            certificate,
+            private_key,
+        }) => {
+            let fallback = tls::certificate(&secret, "inline_string", certificate, private_key);
+            builder.add_with_fallback(Kind::Secret, own, fallback);
+        }
+        _ => builder.add(Kind::Secret, own),
     }
     secret
 }

@@ -104,6 +104,9 @@ fn a_listener_with_tls_settings_is_never_served_in_plaintext() {
         tls(&served)["tls_certificate_sds_secret_configs"][0]["name"],
         "inline-certificate~c"
     );
+    let mut secrets = served.encoded.iter();
+    let secret = secrets.find(|one| &*one.name == "inline-certificate~c");
+    assert!(secret.unwrap().fallback.is_some());
     let (kind, name) = ("inline-certificate", "c".to_owned());
     with_certificate
         .unavailable
