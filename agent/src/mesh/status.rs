@@ -1,5 +1,7 @@
 //! Records the status of a stream in the agent's table, for `agent connect proxy-status`.
 
+use std::sync::Arc;
+
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -18,8 +20,10 @@ pub(super) struct Recorder {
     node: Node,
     number: u64,
     stream: OpenStream,
-    /// What was recorded last, with whether all was acknowledged, and whether something is rejected.
-    recorded: Option<(Findings, bool, bool)>,
+    /// What was recorded last, with whether all was acknowledged, and the rejection.
+    recorded: Option<(Findings, bool, Option<ProxyRejection>)>,
+    /// The resources that are still rejected, the latest last.
+    rejections: Vec<(Kind, Arc<str>, ProxyRejection)>,
     error: Option<Status>,
 }
 
@@ -44,6 +48,7 @@ impl Recorder {
                 changing_since: None,
             },
             recorded: None,
+            rejections: Vec::new(),
             error: None,
         }
     }
@@ -54,14 +59,17 @@ impl Recorder {
             return;
         }
         let status = &mut self.stream.status;
-        let is_rejecting = status.last_rejection.is_some() && stream.has_rejection();
-        let current = (proxy.findings(), stream.is_acknowledged(), is_rejecting);
+        self.rejections
+            .retain(|(kind, name, _)| stream.is_rejected(*kind, name));
+        let rejection = self.rejections.last().map(|(.., one)| one.clone());
+        let current = (proxy.findings(), stream.is_acknowledged(), rejection);
         if self.recorded.as_ref() == Some(&current) {
             return;
         }
-        let (findings, is_acknowledged, _) = &current;
+        let (findings, is_acknowledged, rejection) = &current;
+        status.last_rejection.clone_from(rejection);
         let is_in_sync = *is_acknowledged && findings.delay.is_none();
-        if is_rejecting {
+        if rejection.is_some() {
             status.state = ProxyState::Rejecting;
         } else if is_in_sync || status.state == ProxyState::Rejecting {
             status.state = ProxyState::InSync;
@@ -83,7 +91,7 @@ impl Recorder {
 
     pub(super) fn record_rejection(&mut self, rejection: &Rejection) {
         let Rejection { kind, name, .. } = rejection;
-        self.stream.status.last_rejection = Some(ProxyRejection {
+        let shown = ProxyRejection {
             at: self.node.timestamp(),
             resource: format!("the {kind:?} {name:?}"),
             message: match kind {
@@ -91,8 +99,10 @@ impl Recorder {
                 Kind::Secret => "see the agent's log".to_owned(),
                 _ => shorten(rejection.message.trim()),
             },
-        });
-        self.publish();
+        };
+        self.rejections
+            .retain(|old| (old.0, &old.1) != (*kind, name));
+        self.rejections.push((*kind, name.clone(), shown));
     }
 
     /// Records why the agent ends the stream.

@@ -108,6 +108,11 @@ impl Stream {
         self.types.iter().any(Subscription::has_rejection)
     }
 
+    /// Whether the proxy has rejected the current version of this resource.
+    pub fn is_rejected(&self, kind: Kind, name: &str) -> bool {
+        self.of(kind).is_rejected(name)
+    }
+
     /// Handles a request of the proxy. Types that this control plane does not have get no response.
     ///
     /// # Errors

@@ -11,6 +11,9 @@ use crate::rpc::{ProxyState, ProxyStatus};
 /// How long a proxy that was in sync may work on a change before it counts as behind.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// The reason of a proxy that is behind, although its agent has no trouble.
+const UNACKNOWLEDGED: &str = "Envoy has not yet acknowledged its current configuration: it is starting, overloaded, or gets changes faster than it applies them";
+
 /// Time after which a refused proxy counts as disconnected. Envoy tries again within 30 s.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(120);
 
@@ -76,6 +79,9 @@ impl Streams {
             if status.state == ProxyState::InSync && stream.changing_since.is_some_and(is_late) {
                 status.state = ProxyState::Behind;
             }
+            if status.state == ProxyState::Behind && status.reason.is_empty() {
+                status.reason = UNACKNOWLEDGED.to_owned();
+            }
             let key = (status.node.clone(), status.id.clone());
             if all
                 .get(&key)
@@ -122,6 +128,8 @@ mod tests {
         );
         let later = states(&mut streams, now + REFUSAL_AGE_MAX * 2);
         assert_eq!(later, [ProxyState::Behind, ProxyState::Disconnected]);
+        let later = streams.statuses(now + REFUSAL_AGE_MAX, |_, _| true);
+        assert_eq!(later[0].reason, UNACKNOWLEDGED);
     }
 
     #[test]

@@ -156,6 +156,11 @@ impl Slot {
         self.trouble.is_some()
     }
 
+    fn is_rejected(&self) -> bool {
+        self.trouble
+            .is_some_and(|trouble| trouble != Trouble::Suspected)
+    }
+
     pub(super) fn is_replaced(&self) -> bool {
         self.trouble == Some(Trouble::Replaced)
     }
@@ -241,8 +246,12 @@ impl Subscription {
 
     /// Whether the proxy has rejected the wanted version of something that it has subscribed to.
     pub(super) fn has_rejection(&self) -> bool {
-        let mut troubles = self.subscribed().filter_map(|(_, slot)| slot.trouble);
-        troubles.any(|trouble| trouble != Trouble::Suspected)
+        self.subscribed().any(|(_, slot)| slot.is_rejected())
+    }
+
+    pub(super) fn is_rejected(&self, name: &str) -> bool {
+        let slot = self.slots.get(name);
+        slot.is_some_and(|slot| slot.is_rejected() && (self.is_wildcard || slot.is_subscribed))
     }
 
     /// Sends rejected resources again, unless a fallback has replaced them.

@@ -435,3 +435,16 @@ fn a_rejected_certificate_is_replaced_before_another_one_is_sent() {
     proxy.nack(Secret);
     proxy.gets(&["Secret b-leaf"]);
 }
+
+#[test]
+fn a_corrected_resource_is_not_rejected_while_another_one_is() {
+    let mut proxy = Proxy::running();
+    for name in ["x", "y"] {
+        proxy.stream.update(Arc::new(resource(Cluster, name, "")));
+        proxy.sent();
+        proxy.nack(Cluster);
+    }
+    proxy.stream.update(Arc::new(resource(Cluster, "y", "2")));
+    let rejected = ["x", "y"].map(|name| proxy.stream.is_rejected(Cluster, name));
+    assert_eq!(rejected, [true, false]);
+}
