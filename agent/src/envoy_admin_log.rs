@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 /// The logger: that of `AccessLogs` if they are enabled, or else one that writes to `path`.
+/// A log that Envoy may reject is left out, because it would not start.
 pub(crate) fn logger(logs: &Value, path: Option<&str>) -> Result<Option<Value>, String> {
-    if logs["Enabled"] != true {
+    if logs["Enabled"] != true || agent_xds::access_log_problem(logs).is_some() {
         return Ok(path.map(|path| file(json!({"path": path}))));
     }
     let format = format(logs)?;
@@ -62,4 +63,24 @@ fn format(logs: &Value) -> Result<Value, String> {
         "downstream_local_address": "%DOWNSTREAM_LOCAL_ADDRESS%",
         "downstream_remote_address": "%DOWNSTREAM_REMOTE_ADDRESS%",
     }}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_that_would_keep_envoy_from_starting_is_left_out() {
+        for (field, value) in [
+            ("JSONFormat", r#"{"a": "%RESPONSE_COD%"}"#),
+            ("JSONFormat", "[]"),
+            ("TextFormat", "5%"),
+            ("Type", "file"),
+        ] {
+            assert_eq!(
+                logger(&json!({"Enabled": true, field: value}), None),
+                Ok(None)
+            );
+        }
+    }
 }

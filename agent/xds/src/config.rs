@@ -177,8 +177,13 @@ impl<'a> Builder<'a> {
         &self.agent.datacenter
     }
 
-    /// Adds a resource, unless there is one with its name.
+    /// Adds a resource, unless there is one with its name. If Envoy rejects a listener, it gets it without telemetry.
     pub(crate) fn add(&mut self, kind: Kind, json: Value) {
+        if kind == Kind::Listener
+            && let Some(fallback) = self.without_telemetry(&json)
+        {
+            return self.add_with_fallback(kind, json, fallback);
+        }
         let draft = Draft {
             json,
             has_intentions: false,

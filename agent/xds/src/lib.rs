@@ -30,6 +30,7 @@ pub use encode::{Encoder, Error, Kind, Resource};
 pub use facts::{Fact, Facts, Need};
 pub use instances::{Instances, Selection, Source};
 pub use model::{Chain, ExposedPath, ServiceIntentions};
+pub use parts::log_format::access_log_problem;
 pub use stream::{Rejection, Stream, TooManyNames};
 pub use warnings::entry_warnings;
 

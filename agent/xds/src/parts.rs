@@ -4,6 +4,7 @@ pub(crate) mod cluster;
 pub(crate) mod custom;
 pub(crate) mod inbound;
 pub(crate) mod listener;
+pub(crate) mod log_format;
 pub(crate) mod mistakes;
 pub(crate) mod rbac;
 pub(crate) mod route;

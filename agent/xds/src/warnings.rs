@@ -7,7 +7,7 @@ use crate::model::{
     ServiceDefaults, ServiceIntentions, ServiceResolver, ServiceRouter, ServiceSplitter,
     TerminatingGateway, Tls,
 };
-use crate::parts::{listener, mistakes, tls};
+use crate::parts::{log_format, mistakes, tls};
 use crate::proxies::{ingress, terminating};
 use agent_state::entries::binding::HTTP_ROUTE;
 use agent_state::entries::central_config::is_empty;
@@ -107,12 +107,7 @@ pub(crate) fn unsupported(entry: &Value) -> Vec<String> {
 }
 
 fn of_proxy_defaults(ProxyDefaults { access_logs, .. }: &ProxyDefaults) -> Vec<String> {
-    let is_object =
-        |text: &String| serde_json::from_str(text).is_ok_and(|json: Value| json.is_object());
-    let has_no_fields = access_logs.enabled && !access_logs.json_format.iter().all(is_object);
-    let warning =
-        mistakes::in_logs(access_logs).or(has_no_fields.then_some(listener::NO_LOG_FIELDS));
-    warning.into_iter().map(str::to_owned).collect()
+    log_format::problem(access_logs).into_iter().collect()
 }
 
 fn of_service_defaults(defaults: &ServiceDefaults) -> Vec<String> {

@@ -57,6 +57,14 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     let proxy = Registration::read(&client, &id, flags.node_name.as_deref()).await?;
     flags.log(io, &format!("service: {}", proxy.source_service()));
+    let mut access_logs = proxy.proxy["AccessLogs"].clone();
+    let problem = agent_xds::access_log_problem(&access_logs);
+    if let Some(problem) =
+        problem.or_else(|| missing_log_directory(&access_logs).filter(|_| starts_envoy))
+    {
+        io.warn(format!("{problem}. The admin interface gets no such log."));
+        access_logs = Value::Null;
+    }
     let settings = Settings {
         proxy_id: id,
         service: proxy.source_service().to_owned(),
@@ -66,7 +74,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         xds,
         admin,
         admin_access_log_path: flags.admin_access_log_path.clone(),
-        access_logs: proxy.proxy["AccessLogs"].clone(),
+        access_logs,
         ready: ready_address(&flags).await?,
         prometheus,
         has_deprecated_tags: !on(flags.omit_deprecated_tags),
@@ -88,6 +96,18 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     flags.log(io, &format!("starting {}", flags.binary()));
     io.out.flush()?;
     Err(process::exec(flags.binary(), &flags.envoy_args, &bootstrap))
+}
+
+/// Envoy exits if it cannot open the file of a log in its bootstrap.
+fn missing_log_directory(logs: &Value) -> Option<String> {
+    let directory = Path::new(logs["Path"].as_str()?).parent()?;
+    let is_missing = directory.is_absolute() && !directory.is_dir();
+    (logs["Enabled"] == true && logs["Type"] == "file" && is_missing).then(|| {
+        format!(
+            "The directory {} of AccessLogs.Path does not exist",
+            directory.display()
+        )
+    })
 }
 
 async fn proxy_id(flags: &Flags, client: &Client) -> Result<String, Failure> {

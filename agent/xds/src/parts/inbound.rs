@@ -43,12 +43,19 @@ impl Builder<'_> {
 
     /// Adds a listener with such chains. A faulty log format or tracer must not keep new intentions from it.
     pub(crate) fn add_inbound_listener(&mut self, listener: Value) {
-        let mut fallback = listener.clone();
-        let has_tracer = self.settings().envoy_listener_tracing_json.is_some();
-        if has_tracer || self.proxy.access_logs.enabled {
-            remove_telemetry(&mut fallback);
-        }
+        let fallback = self.without_telemetry(&listener);
+        let fallback = fallback.unwrap_or_else(|| listener.clone());
         self.add_with_intentions(Kind::Listener, listener, fallback);
+    }
+
+    /// A listener without access logs and tracing; `None` if the proxy has neither.
+    pub(crate) fn without_telemetry(&self, listener: &Value) -> Option<Value> {
+        let has_tracer = self.settings().envoy_listener_tracing_json.is_some();
+        (has_tracer || self.proxy.access_logs.enabled).then(|| {
+            let mut fallback = listener.clone();
+            remove_telemetry(&mut fallback);
+            fallback
+        })
     }
 
     /// The network filter that enforces intentions on connections.

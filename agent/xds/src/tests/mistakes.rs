@@ -160,10 +160,26 @@ fn balancers_logs_and_hosts_that_envoy_would_reject_are_warned_about() {
         resolver(json!({"Policy": "ring_hash", "RingHashConfig": {"MaximumRingSize": 1 << 24}})),
         logs(json!({"Enabled": true, "TextFormat": "100%"})),
         logs(json!({"Enabled": true, "JSONFormat": "[]"})),
+        logs(json!({"Enabled": true, "JSONFormat": r#"{"a": "%RESPONSE_COD%"}"#})),
         logs(json!({"Enabled": true, "Type": "file"})),
         service(json!({"Name": "a", "RequestHeaders": {"Add": {"host": "a"}}})),
         service(json!({"Name": "a", "Hosts": ["a\n"]})),
     ] {
         assert_eq!(warnings(&entry).len(), 1, "{entry}");
     }
+}
+
+#[test]
+fn every_listener_has_a_fallback_without_access_logs() {
+    let logs = json!({"Enabled": true, "TextFormat": "%TYPO%"});
+    let served = ingress(&[
+        json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}, "AccessLogs": logs}),
+    ]);
+    let listener = served
+        .encoded
+        .iter()
+        .find(|one| one.kind == Kind::Listener)
+        .unwrap();
+    let has_typo = |one| decoded(one).to_string().contains("TYPO");
+    assert!(has_typo(listener) && !has_typo(listener.fallback.as_deref().unwrap()));
 }
