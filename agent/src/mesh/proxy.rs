@@ -20,7 +20,7 @@ use crate::node::{Error, Node};
 use agent_acl::{Access, Resource};
 use agent_state::Service;
 use agent_xds::discovery::{self, SemanticVersion};
-use agent_xds::{Agent, Assignment, Config, ENVOY_VERSIONS, Stream};
+use agent_xds::{Agent, Assignment, Config, ENVOY_VERSIONS, Stream, Subsets};
 
 /// How long a stream waits for its first request, and for the registration of its proxy. Envoy then connects again.
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(15);
@@ -45,6 +45,9 @@ pub(super) struct Proxy {
     /// The endpoints of the last complete configuration, by cluster.
     assignments: Vec<(Arc<str>, Assignment)>,
     warnings: BTreeSet<String>,
+    /// Those that it serves as a gateway. Their times count from `created`.
+    subsets: Subsets,
+    created: Instant,
     /// Until the first configuration is complete.
     started: Option<Instant>,
     /// When the stream is looked at again without a cause.
@@ -115,6 +118,8 @@ impl Proxy {
             is_outdated: false,
             assignments: Vec::new(),
             warnings: BTreeSet::new(),
+            subsets: Subsets::default(),
+            created: started,
             started: Some(started),
             next_check: None,
             stalled_since: None,
@@ -251,6 +256,7 @@ impl Proxy {
         if !self.is_authorized() {
             self.warn_of_old_envoy();
         }
+        self.is_outdated |= self.subsets.expire(self.created.elapsed());
         let wanted = (service, self.agent());
         let changed = self.assignments.iter().filter(|(_, assignment)| {
             let mut needs = assignment.needs();
@@ -267,6 +273,8 @@ impl Proxy {
             self.build(&wanted.0, &wanted.1, stream);
             self.built_for = Some(wanted);
         }
+        let expiry = self.subsets.next_expiry().map(|end| self.created + end);
+        self.next_check = self.next_check.into_iter().chain(expiry).min();
         match self.stalled_since.map(|since| since + STALL_TIME_MAX) {
             Some(end) if end > Instant::now() => {
                 self.next_check = Some(self.next_check.unwrap_or(end).min(end))
@@ -357,7 +365,13 @@ impl Proxy {
     /// Builds the configuration, or starts the watches that it waits for.
     fn build(&mut self, service: &Service, agent: &Agent, stream: &mut Stream) {
         let (built, config) = loop {
-            let mut built = Config::build(service, agent, &self.inputs, &self.plane.encoder);
+            let mut built = Config::build(
+                service,
+                agent,
+                &self.subsets,
+                &self.inputs,
+                &self.plane.encoder,
+            );
             self.inputs.retain(&built.needs, built.config.is_some());
             if let Some(config) = built.config.take() {
                 break (built, config);
@@ -381,6 +395,7 @@ impl Proxy {
         self.stalled_since = None;
         self.report(built.warnings);
         self.assignments = config.assignments;
+        self.subsets.advance(config.subsets, self.created.elapsed());
         let endpoints = self
             .assignments
             .iter()
@@ -412,6 +427,7 @@ impl Proxy {
         let built = Config::build(
             service,
             agent,
+            &self.subsets,
             &WithoutWaiting(&self.inputs),
             &self.plane.encoder,
         );

@@ -12,6 +12,7 @@ use crate::facts::{Fact, Facts, Need, View};
 use crate::fields::Fields as _;
 use crate::model::{ExposedPath, Mesh, Proxy, Read as _, Settings};
 use crate::proxies;
+use crate::subsets::Subsets;
 use agent_state::entries::{central_config, chain};
 use agent_state::{Service, topology};
 
@@ -51,6 +52,8 @@ pub struct Config {
     pub assignments: Vec<(Arc<str>, Assignment)>,
     /// Whether `Expose.Checks` is set, in the registration or centrally.
     pub exposes_checks: bool,
+    /// The subsets that a gateway serves, without the removed ones.
+    pub subsets: Subsets,
 }
 
 /// Collects the resources of a proxy. The modules in `parts` and `proxies` add methods.
@@ -66,6 +69,9 @@ pub(crate) struct Builder<'a> {
     pub(crate) trust_domain: &'a str,
     /// The trusted roots, in PEM.
     pub(crate) roots: &'a str,
+    /// Those of earlier configurations.
+    pub(crate) recent_subsets: &'a Subsets,
+    pub(crate) subsets: Subsets,
     pub(crate) drafts: BTreeMap<(Kind, String), Draft>,
     pub(crate) assignments: BTreeMap<String, Assignment>,
 }
@@ -83,9 +89,15 @@ pub fn identity(service: &Service) -> Option<&str> {
 
 impl Config {
     /// Builds the configuration of a proxy or gateway.
-    pub fn build(service: &Service, agent: &Agent, facts: &dyn Facts, encoder: &Encoder) -> Built {
+    pub fn build(
+        service: &Service,
+        agent: &Agent,
+        recent_subsets: &Subsets,
+        facts: &dyn Facts,
+        encoder: &Encoder,
+    ) -> Built {
         let view = View::new(facts);
-        let config = Self::from_view(service, agent, &view, encoder);
+        let config = Self::from_view(service, agent, recent_subsets, &view, encoder);
         Built {
             needs: view.needs.into_inner(),
             config,
@@ -96,6 +108,7 @@ impl Config {
     fn from_view(
         service: &Service,
         agent: &Agent,
+        recent_subsets: &Subsets,
         view: &View<'_>,
         encoder: &Encoder,
     ) -> Option<Self> {
@@ -116,6 +129,8 @@ impl Config {
             mesh: &mesh,
             trust_domain,
             roots: certificates,
+            recent_subsets,
+            subsets: Subsets::default(),
             drafts: BTreeMap::new(),
             assignments: BTreeMap::new(),
         };
@@ -124,6 +139,7 @@ impl Config {
         proxies::build(&mut builder).filter(|()| view.is_complete())?;
         let mut config = Self {
             exposes_checks: proxy.expose.checks,
+            subsets: std::mem::take(&mut builder.subsets),
             ..Self::default()
         };
         for ((kind, name), draft) in &builder.drafts {

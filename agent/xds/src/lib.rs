@@ -13,6 +13,7 @@ mod config;
 mod fields;
 mod parts;
 mod proxies;
+mod subsets;
 mod warnings;
 
 // From resources to Envoy.
@@ -32,6 +33,7 @@ pub use instances::{Instances, Selection, Source};
 pub use model::{Chain, ExposedPath, ServiceIntentions};
 pub use parts::log_format::access_log_problem;
 pub use stream::{Rejection, Stream, TooManyNames};
+pub use subsets::Subsets;
 pub use warnings::entry_warnings;
 
 /// The versions of Envoy that are supported, newest first. Nomad takes the first as the tag of its image.

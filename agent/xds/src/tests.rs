@@ -28,6 +28,7 @@ pub(crate) struct World {
     pub(crate) denies_by_default: bool,
     /// Needs that cannot be read.
     pub(crate) unavailable: Vec<Need>,
+    pub(crate) recent_subsets: Subsets,
 }
 
 /// What a proxy gets.
@@ -131,7 +132,11 @@ impl World {
     }
 
     /// The last result, and its resources with the endpoints.
-    fn build(&self, service: &Service, encoder: &Encoder) -> (Built, Vec<Arc<Resource>>) {
+    pub(crate) fn build(
+        &self,
+        service: &Service,
+        encoder: &Encoder,
+    ) -> (Built, Vec<Arc<Resource>>) {
         let agent = Agent {
             datacenter: "dc1".to_owned(),
             domains: vec!["consul".to_owned()],
@@ -142,7 +147,7 @@ impl World {
         };
         let mut facts = BTreeMap::new();
         loop {
-            let built = Config::build(service, &agent, &facts, encoder);
+            let built = Config::build(service, &agent, &self.recent_subsets, &facts, encoder);
             if let Some(config) = &built.config {
                 let endpoints = config.assignments.iter();
                 let endpoints = endpoints.map(|(name, one)| one.resource(name, &facts));

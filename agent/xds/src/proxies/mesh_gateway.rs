@@ -82,7 +82,7 @@ fn add_datacenter(builder: &mut Builder<'_>, datacenter: &str) -> String {
 /// Adds a cluster for a service of this datacenter, and for each of its subsets.
 fn add_service(builder: &mut Builder<'_>, service: &str) {
     let resolver: ServiceResolver = builder.view.entry(service).unwrap_or_default();
-    for (subset, settings) in resolver.all_and_subsets() {
+    for (subset, settings) in &builder.served_subsets(service, &resolver) {
         let name = builder.sni(service, subset, builder.datacenter());
         let mut cluster = new_cluster(builder, &name, resolver.connect_timeout);
         // The gateway sees no requests that it could hash.

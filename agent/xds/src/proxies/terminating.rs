@@ -124,7 +124,7 @@ fn add_clusters(
             }
         }
     } else {
-        for (subset, settings) in resolver.all_and_subsets() {
+        for (subset, settings) in &builder.served_subsets(service, resolver) {
             let name = builder.sni(service, subset, datacenter);
             if !builder.has_cluster(&name) {
                 let all = Selection::new(Source::Service, service, datacenter);
