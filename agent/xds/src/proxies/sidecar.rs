@@ -120,6 +120,7 @@ fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions
         public_host(builder),
         port.unwrap_or(builder.service.port.into()),
     );
+    upstreams::warn_of_shared_port(builder, address);
     let chains = [chain].into_iter().chain(permissive).collect();
     let mut listener = builder.listener(PUBLIC_LISTENER, address, Direction::Inbound, chains);
     extend(&mut listener, json!({"listener_filters": filters}));

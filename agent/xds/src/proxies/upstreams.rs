@@ -41,10 +41,7 @@ pub(super) fn add(builder: &mut Builder<'_>, upstream: &Upstream) {
     if let Some(custom) = custom {
         return builder.add(Kind::Listener, custom);
     }
-    let host = match upstream.local_bind_address.as_deref() {
-        None | Some("localhost") => "127.0.0.1",
-        Some(host) => host,
-    };
+    let host = bind_host(upstream);
     let chains = vec![json!({"filters": [filter]})];
     let mut listener = builder.listener(&id, (host, port), Direction::Outbound, chains);
     if let (0, Some(path)) = (port, socket) {
@@ -60,6 +57,28 @@ pub(super) fn add(builder: &mut Builder<'_>, upstream: &Upstream) {
     }
     listener::balance(&mut listener, &settings.balance_outbound_connections);
     builder.add(Kind::Listener, listener);
+}
+
+/// Warns of upstreams that overlap the address of the public listener. Envoy may bind both.
+pub(super) fn warn_of_shared_port(builder: &Builder<'_>, (host, port): (&str, u32)) {
+    for upstream in &builder.proxy.upstreams {
+        let hosts = [host, bind_host(upstream)];
+        let overlaps =
+            hosts[0] == hosts[1] || hosts.iter().any(|one| matches!(*one, "0.0.0.0" | "::"));
+        if port != 0 && upstream.local_bind_port == port && overlaps {
+            let name = &upstream.destination_name;
+            builder.view.warn(format!(
+                "the upstream {name:?} has the sidecar's own port {port}, so connections to the sidecar may reach it instead: change its LocalBindPort"
+            ));
+        }
+    }
+}
+
+fn bind_host(upstream: &Upstream) -> &str {
+    match upstream.local_bind_address.as_deref() {
+        None | Some("localhost") => "127.0.0.1",
+        Some(host) => host,
+    }
 }
 
 /// The name of an upstream in listeners and routes, as in Consul.

@@ -183,3 +183,16 @@ fn every_listener_has_a_fallback_without_access_logs() {
     let has_typo = |one| decoded(one).to_string().contains("TYPO");
     assert!(has_typo(listener) && !has_typo(listener.fallback.as_deref().unwrap()));
 }
+
+#[test]
+fn an_upstream_on_the_address_of_the_public_listener_is_warned_about() {
+    let serve = |host: &str| {
+        let upstreams = json!([{"DestinationName": "api", "LocalBindPort": 21000}]);
+        World::default().serve(&sidecar(
+            "web",
+            json!({"Upstreams": upstreams, "Config": {"bind_address": host}}),
+        ))
+    };
+    serve("0.0.0.0").assert_warns("the sidecar's own port 21000");
+    assert!(serve("10.0.0.1").warnings.is_empty());
+}
