@@ -110,10 +110,12 @@ async fn upstreams(args: &[String], io: &mut Io<'_>) -> CommandResult {
             _ => writeln!(io.out, "{title}:\n{}", table::print(&rows))?,
         }
     }
-    writeln!(
-        io.out,
+    let hint = if envoy.is_gateway() {
+        "The listeners and services of a gateway come from its config entries."
+    } else {
         "An explicit upstream needs LocalBindPort in the registration. A transparent proxy has the services that intentions allow."
-    )?;
+    };
+    writeln!(io.out, "{hint}")?;
     Ok(0)
 }
 

@@ -1,6 +1,7 @@
 //! What a running Envoy has, from its admin interface.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -70,6 +71,19 @@ pub(super) struct Cluster {
 impl Listener {
     pub(super) fn is_transparent(&self) -> bool {
         self.id == "outbound_listener"
+    }
+
+    /// Whether both may get the connections to one address.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let (Ok(own), Ok(other)) = (
+            self.address.parse::<SocketAddr>(),
+            other.address.parse::<SocketAddr>(),
+        ) else {
+            return false;
+        };
+        own == other
+            || own.port() == other.port()
+                && (own.ip().is_unspecified() || other.ip().is_unspecified())
     }
 
     /// An entry of `dynamic_listeners`; `None` if it only drains.
@@ -162,6 +176,14 @@ impl Cluster {
 }
 
 impl Envoy {
+    /// Whether it has listeners, but none of a sidecar for its application.
+    pub(super) fn is_gateway(&self) -> bool {
+        let is_public = |one: &Listener| one.id == "public_listener";
+        !self.listeners.is_empty()
+            && !self.listeners.iter().any(is_public)
+            && !self.clusters.contains_key("local_app")
+    }
+
     /// Reads the admin interface at `HOST:PORT`.
     pub(super) async fn read(endpoint: &str) -> Result<Self, Failure> {
         let failed = |error: agent_client::Error| {

@@ -190,6 +190,10 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
             _ if envoy.listeners.is_empty() => {
                 failed("Envoy has no configuration yet".to_owned(), SEE_STATUS)
             }
+            Upstream::Id(id) if envoy.is_gateway() => failed(
+                format!("this is a gateway, and none of its listeners has the ID {id}"),
+                "Pass an ID that 'agent troubleshoot upstreams' lists. If a listener or service is missing there, check the gateway's config entry, and 'agent connect proxy-status'.",
+            ),
             Upstream::Id(id) if envoy.has_rejected_listener => failed(
                 format!("there is none for {id}, and Envoy has rejected a listener"),
                 "If the upstream is registered, its port may be in use: 'agent connect proxy-status' shows the rejection.",
@@ -207,7 +211,8 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
     let address = &listener.address;
     match (&listener.error, listener.is_active) {
         (Some(error), false) => {
-            let remedy = "Correct what Envoy names. If the port is in use, change LocalBindPort, or free it.";
+            let remedy =
+                "Correct what Envoy names. If the port is in use, choose another one, or free it.";
             return failed(format!("Envoy has rejected it: {}", error.trim()), remedy);
         }
         (None, false) => {
@@ -228,9 +233,30 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
             );
         }
     }
-    let check = match &listener.error {
-        None => Check::passed("listener", format!("{address} accepts connections")),
-        Some(error) => {
+    let mut inbound = envoy
+        .listeners
+        .iter()
+        .filter(|one| listener.is_outbound && !one.is_outbound);
+    let check = match (&listener.error, inbound.find(|one| one.overlaps(listener))) {
+        (None, Some(own)) => Check::new(
+            "listener",
+            Outcome::Uncertain,
+            format!(
+                "{address} also takes connections for {} on {}",
+                own.id, own.address
+            ),
+            "Change the LocalBindPort of the upstream.",
+        ),
+        (None, None) if envoy.has_rejected_listener => Check::new(
+            "listener",
+            Outcome::Uncertain,
+            format!(
+                "{address} accepts connections, but Envoy has rejected a listener since its start"
+            ),
+            "'agent connect proxy-status' shows whether it still does.",
+        ),
+        (None, None) => Check::passed("listener", format!("{address} accepts connections")),
+        (Some(error), _) => {
             let found = format!("{address} runs an old version: {}", error.trim());
             Check::new(
                 "listener",
@@ -308,7 +334,7 @@ fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
         )
     } else if *endpoints == 0 {
         let remedy = format!(
-            "Register an instance of {service} with a sidecar, or link it to a terminating gateway. If there is one, check the Filter of a subset, and 'agent connect proxy-status' for a missing permission."
+            "Register an instance of {service} with a sidecar, or link it to a terminating gateway. If there is one, check the Filter of a subset, which the Meta or tags of such a gateway must match, too, and 'agent connect proxy-status' for a missing permission."
         );
         Check::failed(stage, format!("{target} has none"), remedy)
     } else if *healthy == 0 && cluster.ejected > 0 {
@@ -422,5 +448,24 @@ mod tests {
         );
         envoy.listeners[0].chains[0].next = Next::Routes("missing".into());
         assert_eq!(end(&envoy, "240.0.0.1", 0).0, "route");
+    }
+
+    #[test]
+    fn the_listener_check_knows_gateways_rejections_and_shared_ports() {
+        let check = |envoy: &Envoy, id: &str| listener(envoy, &Upstream::Id(id.into())).0;
+        let mut envoy = envoy();
+        (envoy.listeners[0].id, envoy.listeners[0].is_outbound) = ("api".into(), true);
+        envoy.listeners[0].address = "127.0.0.1:20000".into();
+        assert_eq!(check(&envoy, "api").outcome, Outcome::Passed);
+        assert!(check(&envoy, "other").found.contains("gateway"));
+        envoy.has_rejected_listener = true;
+        assert!(check(&envoy, "api").found.contains("has rejected"));
+        envoy.listeners.push(Listener {
+            id: "public_listener".into(),
+            address: "0.0.0.0:20000".into(),
+            ..Listener::default()
+        });
+        assert!(check(&envoy, "api").found.contains("public_listener"));
+        assert!(!check(&envoy, "other").found.contains("gateway"));
     }
 }
