@@ -67,6 +67,7 @@ impl Local {
                 table.restore(&state.id, state.status, &state.output, left, now);
             }
         }
+        super::run::probe_mesh_services(self).await;
         self.changed();
         Ok(())
     }

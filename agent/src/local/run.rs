@@ -28,6 +28,9 @@ const DESCRIPTOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Descriptors of a check that runs a program: two pipes and the process.
 const PROGRAM_DESCRIPTORS: u32 = 3;
 
+/// How long the start of the agent waits for the checks of the mesh's services.
+const START_PROBE_TIME_MAX: Duration = Duration::from_secs(1);
+
 /// Maximum sleep if no deadline is pending.
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -47,25 +50,50 @@ pub(super) async fn check(local: Local, definition: Arc<CheckDefinition>) {
     }
     // Random delay, so that checks that are defined together do not run together.
     let random = local.inner.env.random.clone();
-    let output_max = local.inner.settings.output_max;
     let interval = u64::try_from(definition.interval.as_micros()).unwrap_or(u64::MAX);
     tokio::time::sleep(Duration::from_micros(random.below(interval))).await;
     loop {
-        let permit = wait_for_descriptors(&local.inner.env, &definition.kind).await;
-        let tls = local
-            .inner
-            .settings
-            .tls
-            .as_ref()
-            .and_then(|tls| tls.for_checks());
-        let rerouted = local.table().rerouted(&definition.id);
-        let current = rerouted.as_ref().unwrap_or(&definition);
-        let (status, output) =
-            probe::run(&local.inner.env, current, tls.as_ref(), output_max).await;
-        drop(permit);
+        let (status, output) = probe_once(&local, &definition).await;
         local.report(&definition.id, status, &output);
         tokio::time::sleep(definition.interval).await;
     }
+}
+
+/// Runs the critical network checks of proxies and of services with a sidecar once, before the first sync. Otherwise
+/// each restart of the agent would take them out of the mesh for up to an interval.
+pub(super) async fn probe_mesh_services(local: &Local) {
+    let is_in_mesh = |id: &str| {
+        let is_proxy = local
+            .service(id)
+            .is_some_and(|own| agent_xds::identity(&own.row).is_some());
+        is_proxy || local.table().with_sidecar(id).len() > 1
+    };
+    let checks = local.checks().into_values().filter(|check| {
+        let kind = &check.definition.kind;
+        matches!(
+            kind,
+            Kind::Http(_) | Kind::Tcp { .. } | Kind::Grpc { .. } | Kind::H2ping { .. }
+        ) && check.row.status == CheckStatus::Critical
+            && is_in_mesh(&check.definition.service_id)
+    });
+    let probes = checks.map(|check| async move {
+        let (status, output) = probe_once(local, &check.definition).await;
+        if status != CheckStatus::Critical {
+            local.report(&check.definition.id, status, &output);
+        }
+    });
+    let all = futures::future::join_all(probes.collect::<Vec<_>>());
+    // A slow check stays critical until its first regular run.
+    drop(tokio::time::timeout(START_PROBE_TIME_MAX, all).await);
+}
+
+async fn probe_once(local: &Local, definition: &Arc<CheckDefinition>) -> (CheckStatus, String) {
+    let (env, settings) = (&local.inner.env, &local.inner.settings);
+    let _permit = wait_for_descriptors(env, &definition.kind).await;
+    let tls = settings.tls.as_ref().and_then(|tls| tls.for_checks());
+    let rerouted = local.table().rerouted(&definition.id);
+    let current = rerouted.as_ref().unwrap_or(definition);
+    probe::run(env, current, tls.as_ref(), settings.output_max).await
 }
 
 /// Delays a check while the agent has no descriptors for it, which says nothing about the service.

@@ -284,6 +284,18 @@ async fn sidecar_is_registered_and_removed_with_its_service_and_keeps_its_port()
 }
 
 #[tokio::test]
+async fn checks_of_a_running_sidecar_and_its_service_pass_at_the_start() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("bound");
+    let check = json!({"tcp": address.to_string(), "interval": "1000h"});
+    let sidecar = json!({"sidecar_service": {"check": check}});
+    let web = json!({"name": "web", "port": 80, "check": check, "connect": sidecar});
+    let local = TestAgent::new().restart(&[web]).await;
+    let statuses: Vec<_> = local.checks().values().map(|one| one.row.status).collect();
+    assert_eq!(statuses, [CheckStatus::Passing; 2]);
+}
+
+#[tokio::test]
 async fn service_with_a_sidecars_name_is_not_removed_as_a_sidecar() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
