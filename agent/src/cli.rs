@@ -29,6 +29,7 @@ mod event;
 mod exec;
 mod flags;
 mod force_leave;
+mod history;
 mod info;
 mod intention;
 mod io;
@@ -52,6 +53,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod top;
 mod troubleshoot;
 mod unsupported;
 mod validate;
@@ -131,6 +133,8 @@ enum Command {
     Status,
     /// Creates certificates for agents
     Tls,
+    /// Shows which clients send the most requests
+    Top,
     /// Finds where the way from an Envoy proxy to an upstream ends
     Troubleshoot,
     /// Validates configuration files
@@ -275,6 +279,7 @@ fn run_command(command: Command, args: &[String], io: &mut Io<'_>) -> CommandRes
         Command::Snapshot => block_on(snapshot::run(args, io)),
         Command::Status => block_on(status::run(args, io)),
         Command::Tls => tls::run(args, io),
+        Command::Top => block_on(top::run(args, io)),
         Command::Troubleshoot => block_on(troubleshoot::run(args, io)),
         Command::Validate => validate::run(args, io),
         Command::Version => version::run(args, io),

@@ -41,6 +41,7 @@ mod raft;
 mod rates;
 mod reload;
 mod services;
+mod state;
 mod telemetry;
 mod templates;
 #[cfg(test)]
@@ -65,6 +66,7 @@ pub use log::LogRotation;
 pub use machine::Machine;
 pub use rates::{CallLimit, Rates, RequestLimits, RequestMode};
 pub use reload::Diff;
+pub use state::{Quota, StateLimits};
 pub use tls::{Tls, TlsInterface, TlsVersion};
 pub use ui::UiConfig;
 pub use wan::Wan;
@@ -217,6 +219,8 @@ pub struct Config {
     pub telemetry: metrics::Settings,
     /// Log output.
     pub log: LogSettings,
+    /// The quota of the state, and its history.
+    pub state: StateLimits,
     /// Files of the audit log; none if it is disabled, which is the default. Block `audit`.
     pub audit: Vec<AuditSink>,
     /// File that contains the process id while the agent runs. Default none.

@@ -9,6 +9,7 @@ mod members;
 pub(crate) mod observed;
 mod outage;
 mod proxies;
+mod quota;
 mod servers;
 
 use crate::leader::autopilot::ServerHealth;
@@ -47,6 +48,8 @@ pub(crate) fn problems(
             found.extend(servers::problems(observed, health, servers));
             found.extend(members::failed(observed, servers));
             found.extend(expiring_root(observed, unix_ms));
+            let usage = observed.state_usage.as_ref();
+            found.extend(usage.and_then(|usage| quota::problem(usage, observed.owner.is_some())));
             found.extend(proxies::problems(&observed.proxies));
         }
     }

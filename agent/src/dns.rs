@@ -6,9 +6,12 @@
 
 use futures::future::Either;
 use std::future::Future;
+use std::net::IpAddr;
+use tokio::time::Instant;
 
 use crate::node::{CacheControl, Node};
 use crate::rpc::{Error, ReadOptions, Reply};
+use crate::traffic::Sample;
 use agent_state::Query;
 use agent_types::Secret;
 
@@ -56,9 +59,24 @@ pub trait Api: Clone + Send + Sync + 'static {
 
     /// See [`Node::is_unchanged`].
     fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool;
+
+    /// Notes a query for `agent top`. Returns whether the limits of its address and token admit it, and its sample.
+    fn admit(&self, reader: &Reader, from: IpAddr, now: Instant) -> (bool, Option<Box<Sample>>);
 }
 
 impl Api for Node {
+    fn admit(&self, reader: &Reader, from: IpAddr, now: Instant) -> (bool, Option<Box<Sample>>) {
+        match reader {
+            Reader::Token(Secret(secret)) => (
+                self.admits_client(secret, Some(from)),
+                self.sample_request(secret, now),
+            ),
+            Reader::Dns | Reader::Agent => {
+                (self.admits_dns_client(from), self.sample_dns_query(now))
+            }
+        }
+    }
+
     fn at(&self, datacenter: &str) -> Self {
         Node::for_datacenter(self, datacenter)
     }

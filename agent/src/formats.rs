@@ -13,6 +13,9 @@ use agent_types::formats::{Formats, VersionRange};
 /// Gossip tag of servers on which a restore can raise the indexes of the state above those of the log.
 pub(crate) const SUPPORTS_INDEX_OFFSET: &str = "ft_index_offset";
 
+/// Gossip tag of servers that can keep a history of keys and config entries.
+pub(crate) const SUPPORTS_REVISIONS: &str = "ft_revisions";
+
 /// A feature of the replicated state. A leader uses it once every living server announces it with its gossip tag.
 pub(crate) struct Feature {
     /// The gossip tag.
@@ -22,7 +25,7 @@ pub(crate) struct Feature {
 }
 
 /// All features. Servers announce exactly these.
-pub(crate) static FEATURES: [Feature; 7] = [
+pub(crate) static FEATURES: [Feature; 8] = [
     Feature {
         tag: SUPPORTS_ACL,
         is_used: |store| !store.acl().is_empty(),
@@ -45,6 +48,10 @@ pub(crate) static FEATURES: [Feature; 7] = [
     Feature {
         tag: SUPPORTS_MESH,
         is_used: |store| store.has_virtual_ips() || store.ca_config().is_some(),
+    },
+    Feature {
+        tag: SUPPORTS_REVISIONS,
+        is_used: Store::has_used_revisions,
     },
     Feature {
         tag: SUPPORTS_SESSION_CHECKS,

@@ -44,6 +44,7 @@ mod pod;
 mod process_group;
 pub mod sockaddr;
 pub mod tls;
+mod traffic;
 mod translate;
 
 /// The HTTP client, under the path that programs know.

@@ -13,6 +13,7 @@ mod start;
 mod telemetry;
 #[cfg(test)]
 mod tests;
+mod top;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -104,6 +105,10 @@ struct Inner {
     request_limit: limits::request_limit::RequestLimit,
     /// Rate limits of requests that are answered, and of those that are sent to servers.
     rates: limits::rates::Rates,
+    /// The requests of the last minute.
+    traffic: Arc<crate::traffic::Traffic>,
+    /// Quota and history, as last loaded.
+    state_limits: arc_swap::ArcSwap<crate::config::StateLimits>,
     /// Shared blocking queries and the agent cache.
     forwarded: route::ForwardedReads,
     /// Cache of service certificates that this agent requested.
@@ -162,6 +167,10 @@ struct Server {
     read_indexes: Arc<route::ReadIndexes>,
     /// For blocking queries that must not wait on a server that is cut off.
     leaderless_since: route::LeaderlessSince,
+    /// The size of the state, while this server leads.
+    quota: limits::quota::StateQuota,
+    /// The time that the history records.
+    clock: Arc<dyn agent_env::Clock>,
     /// Differences between the states of the servers.
     state_check: health::state_check::StateCheck,
 }

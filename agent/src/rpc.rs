@@ -6,6 +6,7 @@ mod grpc_status;
 mod proxies;
 mod read;
 mod state_check;
+mod usage;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub use read::{Consistency, ReadOptions, Reply};
 pub use state_check::{
     Finding, Findings, HashAnswer, ServerState, StateHash, StateReport, StateRequest, Verdict,
 };
+pub use usage::{ServerLimits, StateUsage, TrafficCounts, TrafficReport, TrafficRow};
 
 use crate::ca::{Signed, Update};
 use agent_acl::TokenRules;
@@ -43,6 +45,9 @@ pub(crate) const VERSION: u8 = 1;
 
 /// Size above which the response to a read is decoded on the pool.
 const SMALL_RESPONSE_BYTES_MAX: usize = 64 << 10;
+
+/// A byte after a request: a server of the receiver's datacenter has counted it already. Release 0.3.0 ignores it.
+const COUNTED: u8 = 1;
 
 /// A request to a server. Append only: the variant's number is its wire form.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -160,6 +165,18 @@ pub enum Request {
         /// All of its proxies.
         proxies: Vec<ProxyStatus>,
     },
+    /// Returns the requests of the last minute.
+    Traffic {
+        /// Whether the receiver adds those of the other servers.
+        all_servers: bool,
+    },
+    /// Returns the size of the state and its quota. Answered by the leader.
+    StateUsage {
+        /// Whether it has the largest parts, even if the state is far from its quota.
+        is_detailed: bool,
+    },
+    /// Returns the receiver's memory, for the quota.
+    ServerLimits,
 }
 
 /// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
@@ -236,6 +253,12 @@ pub enum Answer {
     Status(Box<ServerStatus>),
     /// To [`Request::Proxies`].
     Proxies(ProxyList),
+    /// To [`Request::Traffic`].
+    Traffic(Box<TrafficReport>),
+    /// To [`Request::StateUsage`].
+    StateUsage(Box<StateUsage>),
+    /// To [`Request::ServerLimits`].
+    ServerLimits(ServerLimits),
 }
 
 /// The response to a [`Request`] on the wire.
@@ -263,9 +286,19 @@ impl Request {
             Self::Peers
             | Self::RaftConfiguration(_)
             | Self::ReadIndex { .. }
+            | Self::ServerLimits
             | Self::Status { catalog: false }
             | Self::StateCheck { .. } => None,
             _ => self.needs_cluster().then_some(""),
+        }
+    }
+
+    /// The secret ID of its token, or else the empty one, and the request in its wrappers.
+    pub(crate) fn unwrapped(&self) -> (&str, &Self) {
+        match self {
+            Self::WithToken { token, request } => (&token.0, request.unwrapped().1),
+            Self::InDatacenter { request, .. } => request.unwrapped(),
+            request => ("", request),
         }
     }
 
@@ -279,7 +312,21 @@ impl Request {
         address: SocketAddr,
         timeout: Duration,
     ) -> Result<Response, transport::Error> {
-        let encode = |_version: u8| self.encode();
+        self.send_as(pool, address, timeout, false).await
+    }
+
+    /// As [`Request::send`]. With `is_counted`, the receiver neither counts the request nor applies the limits of clients.
+    pub(crate) async fn send_as(
+        &self,
+        pool: &Pool,
+        address: SocketAddr,
+        timeout: Duration,
+        is_counted: bool,
+    ) -> Result<Response, transport::Error> {
+        let encode = |_version: u8| match is_counted {
+            true => encode(&(self, COUNTED)),
+            false => self.encode(),
+        };
         let answer = pool.call(address, Self::METHOD, encode, timeout);
         let answer = answer.await?;
         if answer.len() > SMALL_RESPONSE_BYTES_MAX && self.is_read_of_many() {
@@ -315,6 +362,15 @@ impl Request {
     /// [`transport::Error::Foreign`] for another version of the wire format; [`transport::Error::Protocol`] for bytes that do not
     /// decode, such as a request that only a newer agent knows.
     pub fn decode(bytes: &[u8]) -> Result<Self, transport::Error> {
+        Self::decode_counted(bytes).map(|(request, _)| request)
+    }
+
+    /// As [`Request::decode`], with the `is_counted` of [`Request::send_as`].
+    pub(crate) fn decode_counted(bytes: &[u8]) -> Result<(Self, bool), transport::Error> {
+        let decode = |bytes: &[u8]| {
+            let (request, rest) = postcard::take_from_bytes(bytes.get(1..)?).ok()?;
+            Some((request, rest == [COUNTED]))
+        };
         match bytes.first() {
             Some(&other) if other != VERSION => Err(transport::Error::Foreign(format!(
                 "a request in format version {other}, this node reads {VERSION}"

@@ -8,8 +8,8 @@ use super::{Access, Denied, ResolvedToken, Resource, config_entry_permissions};
 use agent_state::entries::{self, ConfigEntry, intentions};
 use agent_state::{
     AclCommand, Answer, CatalogVerb, Check, Command, ConfigEntryCommand, Deregister, KvCommand,
-    KvOp, KvRead, Node, PreparedQuery, PreparedQueryCommand, Query, Register, Service, Store,
-    TxnError, TxnOp, TxnResult, VirtualIpCommand,
+    KvOp, KvRead, Node, PreparedQuery, PreparedQueryCommand, Query, Register, RevisedTable,
+    RevisionCommand, Scope, Service, Store, TxnError, TxnOp, TxnResult, Undo, VirtualIpCommand,
 };
 use uuid::Uuid;
 
@@ -48,7 +48,17 @@ impl ResolvedToken {
             // Bootstrapping needs no token. The reset index protects it.
             Command::Acl(AclCommand::Bootstrap { .. }) => Ok(()),
             Command::Acl(_) => self.need(Resource::Acl, "", Write),
+            Command::Revisions(step) => match &**step {
+                RevisionCommand::Purge(scope) | RevisionCommand::Undo(Undo { scope, .. }) => {
+                    match (scope.table, scope.is_prefix) {
+                        (RevisedTable::Entries, true) => self.need(Resource::Operator, "", Write),
+                        _ => self.check_history(scope),
+                    }
+                }
+                RevisionCommand::Configure(_) | RevisionCommand::Expire(_) => Err(internal()),
+            },
             Command::ReapTombstones { .. }
+            | Command::Attributed { .. }
             | Command::SetClusterId(_)
             | Command::EndLockDelays(_)
             | Command::Virtual(VirtualIpCommand::Begin)
@@ -56,6 +66,22 @@ impl ResolvedToken {
             | Command::History(_)
             | Command::BeginSessionChecks => Err(internal()),
         }
+    }
+
+    /// Old values are secrets, so they need write permission. Several config entries are checked one by one.
+    pub(super) fn check_history(&self, scope: &Scope) -> Result<(), Denied> {
+        match (scope.table, scope.is_prefix) {
+            (RevisedTable::Keys, true) => self.need_below(Resource::Key, &scope.name, Write),
+            (RevisedTable::Keys, false) => self.need(Resource::Key, &scope.name, Write),
+            (RevisedTable::Entries, true) => Ok(()),
+            (RevisedTable::Entries, false) => self.check_entry_history(&scope.name),
+        }
+    }
+
+    /// `name` is `KIND/NAME`.
+    pub(super) fn check_entry_history(&self, name: &str) -> Result<(), Denied> {
+        let (kind, name) = name.split_once('/').unwrap_or((name, ""));
+        config_entry_permissions::need(self, kind, name, Write)
     }
 
     fn check_kv(&self, command: &KvCommand) -> Result<(), Denied> {

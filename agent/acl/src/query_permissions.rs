@@ -6,8 +6,9 @@ use std::sync::Arc;
 use super::login::without_secrets;
 use super::{Access, Denied, ResolvedToken, Resource, config_entry_permissions};
 use agent_state::{
-    AclAnswer, AclMethod, AclQuery, AclToken, Answer, Check, GraphAnswer, GraphQuery, Mergeable,
-    PreparedQuery, Query, ServiceHealth, TxnResult,
+    AclAnswer, AclMethod, AclQuery, AclToken, Answer, Check, Difference, GraphAnswer, GraphQuery,
+    Mergeable, PreparedQuery, Query, RevisedTable, RevisionAnswer, RowVersion, ServiceHealth,
+    TxnResult,
 };
 
 use Access::{List, Read, Write};
@@ -33,6 +34,7 @@ impl ResolvedToken {
             Query::Entry { kind, name } => config_entry_permissions::need(self, kind, name, Read),
             Query::Chain(asked) => self.need(Resource::Service, &asked.service, Read),
             Query::GatewayServices { gateway } => self.need(Resource::Service, gateway, Read),
+            Query::Revisions(query) => self.check_history(query.scope()),
             Query::Graph(query) => self.check_graph_query(query),
             Query::ExportedServices => self.need(Resource::Mesh, "", Read),
             Query::Acl(query) => self.check_acl_query(query),
@@ -219,6 +221,10 @@ impl ResolvedToken {
                 keep(rows, |row| self.may(Resource::Service, &row.service, Read))
             }
             Answer::Graph(answer) => self.filter_graph(answer),
+            Answer::Revisions(answer) => match query {
+                Query::Revisions(query) if query.scope().table == RevisedTable::Keys => false,
+                _ => self.filter_entry_history(answer),
+            },
             Answer::VirtualIp(found) => match query {
                 Query::VirtualIp { service } => {
                     keep_one(found, |_| self.may(Resource::Service, service, Read))
@@ -242,6 +248,27 @@ impl ResolvedToken {
             | Answer::CaRoots(_)
             | Answer::CaConfig(_)
             | Answer::History(_) => false,
+        }
+    }
+
+    fn filter_entry_history(&self, answer: &mut RevisionAnswer) -> bool {
+        let may = |name: &String| self.check_entry_history(name).is_ok();
+        // Entries have their names in the case in which rules name them.
+        let sees = |one: &Difference| match one.before.as_ref().or(one.after.as_ref()) {
+            Some(RowVersion::Entry(row)) => {
+                config_entry_permissions::may(self, &row.kind, &row.name, Write)
+            }
+            _ => may(&one.name),
+        };
+        match answer {
+            RevisionAnswer::Off => false,
+            RevisionAnswer::Deleted(names) => keep(names, may),
+            RevisionAnswer::Edits(edits) => keep(edits, |edit| edit.differences.iter().all(sees)),
+            RevisionAnswer::Undo(plan) => {
+                let left = keep(&mut plan.differences, sees) | keep(&mut plan.unknown, may);
+                plan.count = plan.differences.len();
+                left
+            }
         }
     }
 

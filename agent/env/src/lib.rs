@@ -12,6 +12,7 @@ mod descriptors;
 mod disk;
 mod file_lock;
 mod memory;
+mod memory_limit;
 mod net;
 mod random;
 mod retrying_listener;
@@ -30,6 +31,7 @@ pub use disk::{
 };
 pub use file_lock::FileLock;
 pub use memory::{Keep, MemoryDisk};
+pub use memory_limit::memory_limit;
 pub use net::{BoxStream, Datagrams, Listener, Net, RealNet, Stream, connect_to_host};
 pub use random::{OsRandom, Random, SeededRandom, bounded};
 pub use retrying_listener::RetryingListener;

@@ -18,10 +18,14 @@ pub(super) const UNREADABLE: &str = "Failed to decode config entry input";
 enum Command {
     /// Deletes a config entry
     Delete,
+    /// Prints the earlier versions of config entries
+    History,
     /// Lists the names of the config entries of a kind
     List,
     /// Prints a config entry as JSON
     Read,
+    /// Takes config entries back to an earlier state
+    Undo,
     /// Creates or updates a config entry from a file or standard input
     Write,
 }
@@ -31,6 +35,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let (command, args) = command::parse("config", args)?;
     match command {
         Command::Delete => delete(args, io).await,
+        Command::History => super::history::of_entries(args, io).await,
+        Command::Undo => super::history::undo_entries(args, io).await,
         Command::List => list(args, io).await,
         Command::Read => read(args, io).await,
         Command::Write => write(args, io).await,

@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-use super::{CommandResult, Failure, Io, command};
+use super::{CommandResult, Failure, Io, command, history};
 
 mod delete;
 mod export;
@@ -18,10 +18,14 @@ enum Command {
     Export,
     /// Prints the value of a key, or all keys with a prefix
     Get,
+    /// Prints the earlier values of a key or prefix
+    History,
     /// Imports keys from the JSON of export
     Import,
     /// Sets the value of a key
     Put,
+    /// Takes a key or prefix back to an earlier state
+    Undo,
 }
 
 /// Runs the command.
@@ -31,6 +35,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         Command::Delete => delete::run(args, io).await,
         Command::Export => export::run(args, io).await,
         Command::Get => get::run(args, io).await,
+        Command::History => history::of_keys(args, io).await,
+        Command::Undo => history::undo_keys(args, io).await,
         Command::Import => import::run(args, io).await,
         Command::Put => put::run(args, io).await,
     }
@@ -42,7 +48,7 @@ fn strip_slash(key: &str) -> &str {
 }
 
 /// The only positional argument of a command; empty when it is missing.
-fn one_key(keys: &[String]) -> Result<&str, Failure> {
+pub(super) fn one_key(keys: &[String]) -> Result<&str, Failure> {
     match keys {
         [] => Ok(""),
         [key] => Ok(strip_slash(key)),

@@ -17,9 +17,11 @@ use super::{CommandResult, Failure, Io, flags};
 use agent_client::{Client, Error, KvPair, KvPut, Response, escape_path};
 use agent_types::duration::GoDuration;
 
+mod leadership;
 mod renewal;
 mod semaphore;
 
+pub(super) use leadership::Leadership;
 use renewal::Renewal;
 use semaphore::Semaphore;
 
@@ -141,7 +143,12 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let client = client.in_datacenter(flags.datacenter.as_deref());
     let key = format!("{prefix}/.lock");
     let created = Instant::now();
-    let session = create_session(&client, &flags, &key, command).await?;
+    let name = match flags.name.as_str() {
+        "" => format!("Consul lock for '{}' at '{key}'", command.join(" ")),
+        name => name.to_owned(),
+    };
+    let session = create_session(&client, &name).await;
+    let session = session.map_err(Failure::because("Lock setup failed"))?;
     let renewal = Renewal::start(client.clone(), &session, created);
     let signals = StopSignals::listen().map_err(Failure::because("Cannot handle signals"))?;
     if verbose {
@@ -172,27 +179,17 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     result
 }
 
-async fn create_session(
-    client: &Client,
-    flags: &Flags,
-    key: &str,
-    command: &[String],
-) -> Result<String, Failure> {
+async fn create_session(client: &Client, name: &str) -> Result<String, Error> {
     #[derive(Deserialize)]
     struct Created {
         #[serde(rename = "ID")]
         id: String,
     }
-    let name = match flags.name.as_str() {
-        "" => format!("Consul lock for '{}' at '{key}'", command.join(" ")),
-        name => name.to_owned(),
-    };
     let body = json!({"Name": name, "TTL": agent_types::duration::print(SESSION_TTL)});
     let created = client
         .put_json("/v1/session/create", Bytes::from(body.to_string()))
         .await;
-    let created: Created = created.map_err(Failure::because("Lock setup failed"))?;
-    Ok(created.id)
+    created.map(|created: Created| created.id)
 }
 
 /// Acquires the lock, and runs the command until it ends, the lock is lost or a signal asks to stop.

@@ -5,11 +5,13 @@ use clap::ValueEnum;
 use super::{CommandResult, Failure, Io, command};
 
 mod autopilot;
+mod limit;
 mod list_peers;
 mod recover;
 mod remove_peer;
 mod server_directory;
 mod set_aside;
+mod state_usage;
 mod transfer_leader;
 mod usage;
 mod verify;
@@ -24,9 +26,11 @@ enum Command {
     /// Not supported: a feature of Consul Enterprise
     #[value(hide = true)]
     License,
+    /// Limits the requests of one token or address
+    Limit,
     /// Manages the peers of the Raft cluster
     Raft,
-    /// Shows how many service instances there are
+    /// Shows how many service instances there are, and the size of the state
     Usage,
     /// Not supported: a feature of Consul Enterprise
     #[value(hide = true)]
@@ -63,6 +67,8 @@ enum AutopilotCommand {
 enum UsageCommand {
     /// Prints the number of service instances
     Instances,
+    /// Prints the size of the state, its quota and its largest parts
+    State,
 }
 
 /// Runs the command.
@@ -71,10 +77,11 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     match command {
         Command::Autopilot => run_autopilot(args, io).await,
         Command::Raft => run_raft(args, io).await,
-        Command::Usage => {
-            let (UsageCommand::Instances, args) = command::parse("operator usage", args)?;
-            usage::run(args, io).await
-        }
+        Command::Limit => limit::run(args, io).await,
+        Command::Usage => match command::parse("operator usage", args)? {
+            (UsageCommand::Instances, args) => usage::run(args, io).await,
+            (UsageCommand::State, args) => state_usage::run(args, io).await,
+        },
         Command::Area | Command::License | Command::Utilization => {
             let name = command::name(&command);
             let text = format!("operator {name} is a feature of Consul Enterprise");

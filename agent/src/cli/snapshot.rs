@@ -11,8 +11,11 @@ use agent_client::archive::{self, About};
 use agent_consul_snapshot::unwrap_own;
 use agent_state::Store;
 
+mod agent;
+mod decode;
 mod inspect;
 mod location;
+mod prefix;
 pub(super) mod report;
 mod restore;
 mod retry;
@@ -21,9 +24,10 @@ mod save;
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Command {
-    /// Not supported: a feature of Consul Enterprise
-    #[value(hide = true)]
+    /// Saves snapshots at an interval, and deletes old ones
     Agent,
+    /// Prints each row of a snapshot as JSON
+    Decode,
     /// Prints the contents of a snapshot
     Inspect,
     /// Restores the cluster state from a snapshot
@@ -61,10 +65,8 @@ struct S3Flags {
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let (command, args) = command::parse("snapshot", args)?;
     match command {
-        Command::Agent => Err(Failure::Message(
-            "snapshot agent is a feature of Consul Enterprise: schedule 'snapshot save' instead, for example with cron"
-                .into(),
-        )),
+        Command::Agent => agent::run(args, io).await,
+        Command::Decode => decode::run(args, io).await,
         Command::Inspect => inspect::run(args, io).await,
         Command::Restore => restore::run(args, io).await,
         Command::Save => save::run(args, io).await,

@@ -271,6 +271,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         discovery_max_stale: check_discovery(&layer)?,
         session_ttl_min: at_least("session_ttl_min", session_ttl_min, SECOND * 10, MILLISECOND)?,
         limits: check_limits(&layer)?,
+        state: super::state::check(&layer, dev)?,
         rates: super::rates::check(&layer.limits)?,
         telemetry: super::telemetry::check(&layer.telemetry, machine, warnings),
         log: check_log(&layer, dev)?,

@@ -123,6 +123,7 @@ layers! {
         enable_debug: Option<bool>,
         encrypt: Option<String>,
         encrypt_verify_incoming: Option<bool>,
+        history: HistoryLayer,
         encrypt_verify_outgoing: Option<bool>,
         enable_local_script_checks: Option<bool>,
         enable_script_checks: Option<bool>,
@@ -297,6 +298,12 @@ layers! {
         probe_timeout: Option<GoDuration>,
         suspicion_mult: Option<Number>,
     }
+    HistoryLayer {
+        enabled: Option<bool>,
+        exclude_prefixes: Vec<String>,
+        max_age: Option<GoDuration>,
+        max_size: Option<String>,
+    }
     HttpLayer {
         allow_write_http_from: Vec<String>,
         block_endpoints: Vec<String>,
@@ -314,6 +321,7 @@ layers! {
         rpc_max_burst: Option<Number>,
         rpc_max_conns_per_client: Option<Number>,
         rpc_rate: Option<Rate>,
+        state_quota: Option<String>,
         txn_max_req_len: Option<Number>,
     }
     RequestLimitsLayer {

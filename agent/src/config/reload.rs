@@ -48,6 +48,7 @@ impl Config {
                 leave_on_terminate: "leave_on_terminate",
                 skip_leave_on_interrupt: "skip_leave_on_interrupt",
                 watches: "watches",
+                state: "history and limits.state_quota",
             }
             restart {
                 server: "server",
@@ -127,6 +128,7 @@ impl Config {
         config.watches.clone_from(&new.watches);
         config.tls.clone_from(&new.tls);
         config.rates = new.rates;
+        config.state.clone_from(&new.state);
         config.dns = reloaded_dns(&self.dns, &new.dns);
         let dashboards = &new.ui_config.dashboard_url_templates;
         config

@@ -52,6 +52,19 @@ pub(super) enum NameTarget {
 }
 
 impl NameTarget {
+    /// The service that it asks for.
+    pub(super) fn service(&self) -> Option<&str> {
+        match self {
+            Self::Service { name, .. }
+            | Self::Connect(name)
+            | Self::Ingress(name)
+            | Self::ApiGateway(name)
+            | Self::Virtual(name) => Some(name),
+            Self::OtherDatacenter(_, target) => target.service(),
+            _ => None,
+        }
+    }
+
     /// Whether the answer may depend on who asks.
     pub(super) fn depends_on_client(&self) -> bool {
         match self {

@@ -26,6 +26,7 @@ use super::{Api, Reader};
 use crate::config::{Config, Dns};
 use crate::connection_limit::{LimitedListener, Protocol};
 use crate::metrics::{Metrics, Timer};
+use crate::traffic::{Sample, Subject};
 use agent_env::{BoxStream, Datagrams, Env, Listener, Net};
 use agent_types::Secret;
 
@@ -254,7 +255,7 @@ impl<A: Api> Server<A> {
                     continue;
                 }
             };
-            if self.respond_from_cache(&buffer[..len], &mut ready) {
+            if self.respond_from_cache(&buffer[..len], from.ip(), &mut ready) {
                 send(&*socket, &ready, from).await;
                 continue;
             }
@@ -350,7 +351,12 @@ impl<A: Api> Server<A> {
     }
 
     /// Writes the answer to a datagram from the cache; false if it has none that is still valid.
-    pub(super) fn respond_from_cache(&self, packet: &[u8], into: &mut Vec<u8>) -> bool {
+    pub(super) fn respond_from_cache(
+        &self,
+        packet: &[u8],
+        from: IpAddr,
+        into: &mut Vec<u8>,
+    ) -> bool {
         let Some((id, question)) = packet.split_first_chunk::<2>() else {
             return false;
         };
@@ -367,6 +373,12 @@ impl<A: Api> Server<A> {
         cached
             .answer
             .next(*id, resolver.lookup.random_numbers(), into);
+        drop(cache);
+        if let Err(refusal) =
+            admit(&resolver.lookup, packet, from, started).map(|sample| count(sample, into))
+        {
+            *into = refusal;
+        }
         self.timers[0].record(started.elapsed());
         true
     }
@@ -410,6 +422,10 @@ impl<A: Api> Server<A> {
             Ok(request) => request,
             Err(answer) => return answer,
         };
+        let sample = match admit(lookup, packet, from, started) {
+            Ok(sample) => sample,
+            Err(refusal) => return Some(refusal),
+        };
         let question = &request.queries[0];
         let parsed = lookup.domains.parse(question.name(), question.query_type());
         let timer = match parsed {
@@ -420,6 +436,7 @@ impl<A: Api> Server<A> {
             .answer(lookup, &request, parsed, packet, over, from)
             .await;
         timer.record(started.elapsed());
+        count(sample, answer.as_deref().unwrap_or_default());
         answer
     }
 }
@@ -522,6 +539,41 @@ impl<A: Api> Resolver<A> {
         encode(&head, &content, limits)
             .or_else(|_| refuse(&head, ResponseCode::ServFail))
             .ok()
+    }
+}
+
+/// Notes a valid query for `agent top`. The error is the response if its address or token is over its limit.
+fn admit<A: Api>(
+    lookup: &Lookup<A>,
+    packet: &[u8],
+    from: IpAddr,
+    now: Instant,
+) -> Result<Option<Box<Sample>>, Vec<u8>> {
+    let (is_admitted, mut sample) = lookup.api.admit(&lookup.reader, from, now);
+    if is_admitted && sample.is_none() {
+        return Ok(None);
+    }
+    let request = read(packet).map_err(Option::unwrap_or_default)?;
+    if let Some(sample) = &mut sample {
+        let question = &request.queries[0];
+        let parsed = lookup.domains.parse(question.name(), question.query_type());
+        let service = match &parsed {
+            ParsedName::InDomain(target, _) => target.service(),
+            _ => None,
+        };
+        let subject = service.map_or(Subject::Nothing, Subject::Service);
+        sample.describe(Some(from), "DNS".to_owned(), subject);
+        (sample.bytes, sample.is_refused) = (packet.len() as u64, !is_admitted);
+    }
+    match is_admitted {
+        true => Ok(sample),
+        false => Err(refuse(&head(&request), ResponseCode::Refused).unwrap_or_default()),
+    }
+}
+
+fn count(sample: Option<Box<Sample>>, answer: &[u8]) {
+    if let Some(mut sample) = sample {
+        sample.bytes += answer.len() as u64;
     }
 }
 

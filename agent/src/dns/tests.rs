@@ -49,6 +49,15 @@ struct FakeNode {
 }
 
 impl Api for FakeNode {
+    fn admit(
+        &self,
+        _: &Reader,
+        _: std::net::IpAddr,
+        _: tokio::time::Instant,
+    ) -> (bool, Option<Box<crate::traffic::Sample>>) {
+        (true, None)
+    }
+
     fn at(&self, datacenter: &str) -> Self {
         let found = self.others.iter().find(|(name, _)| name == datacenter);
         match found {
@@ -211,7 +220,9 @@ impl TestServer {
         other.metadata.id = other.metadata.id.wrapping_add(1);
         let mut bytes = Vec::new();
         let question = other.to_vec().unwrap();
-        let found = self.server.respond_from_cache(&question, &mut bytes);
+        let found = self
+            .server
+            .respond_from_cache(&question, [127, 0, 0, 1].into(), &mut bytes);
         let cached = found.then(|| Message::from_vec(&bytes).unwrap())?;
         assert_eq!(cached.metadata.id, other.metadata.id);
         Some(cached)

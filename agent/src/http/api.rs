@@ -1,10 +1,11 @@
 //! What the HTTP API needs from a node.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::ca::{SharedLeaf, Update};
@@ -15,7 +16,8 @@ use crate::node::{
     CacheControl, ClusterObservations, Datacenter, Error as NodeError, Found, Gauge, Node, PeerRef,
     PoolKeys, RaftServer, ReadOptions, Reply, Snapshot, TokenUse,
 };
-use crate::rpc::{ProxyList, StateReport};
+use crate::rpc::{ProxyList, StateReport, StateUsage, TrafficReport};
+use crate::traffic::Sample;
 use agent_acl::SharedResolvedToken;
 use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcStart};
 use agent_acl::replication::ReplicationStatus;
@@ -100,6 +102,8 @@ api_of_node! {
     async fn health(&self) -> Result<ClusterHealth, NodeError>;
     async fn observe_cluster(&self) -> Result<ClusterObservations, NodeError>;
     async fn proxy_status(&self) -> Result<ProxyList, NodeError>;
+    async fn traffic(&self, all_servers: bool) -> Result<TrafficReport, NodeError>;
+    async fn state_usage(&self, is_detailed: bool) -> Result<StateUsage, NodeError>;
     async fn fire(&self, event: UserEvent) -> Result<(), NodeError>;
     async fn update_coordinate(&self, node: &str, place: Coordinate) -> Result<(), NodeError>;
     async fn set_ca_config(&self, update: Update) -> Result<bool, NodeError>;
@@ -113,6 +117,8 @@ api_of_node! {
     async fn save(&self, stale: bool) -> Result<Snapshot, NodeError>;
     fn for_datacenter(&self, datacenter: &str) -> Self;
     fn with_token(&self, secret: &str) -> Self;
+    fn sample_request(&self, secret: &str, now: Instant) -> Option<Box<Sample>>;
+    fn admits_client(&self, secret: &str, address: Option<IpAddr>) -> bool;
     fn for_audit(&self, secret: &str) -> Self;
     fn as_agent(&self) -> Self;
     fn set_token(&self, of: TokenUse, secret: &str) -> Result<(), NodeError>;

@@ -9,6 +9,7 @@ pub(super) mod connect;
 pub(super) mod coordinate;
 pub(super) mod event;
 pub(super) mod health;
+pub(super) mod history;
 pub(super) mod host;
 pub(super) mod intentions;
 pub(super) mod keyring;

@@ -10,6 +10,7 @@ use super::Settings;
 use super::error::Error;
 use super::server::http1::{BodyError, Http1Stream, RequestHead};
 use crate::node::CacheControl;
+use crate::traffic::Sample;
 use agent_types::percent;
 use agent_types::{Secret, go_bool, name};
 
@@ -98,6 +99,13 @@ impl Request {
             token,
             http1: Some(http1),
         })
+    }
+
+    /// See [`Http1Stream::keep_sample`].
+    pub(super) fn keep_sample(&self, sample: Box<Sample>, is_stream: bool) {
+        if let Some(http1) = &self.http1 {
+            http1.keep_sample(sample, is_stream);
+        }
     }
 
     /// A copy of a request whose body is not needed.

@@ -49,6 +49,7 @@ pub(super) mod in_process;
 pub(super) mod listen;
 pub(super) mod restrictions;
 pub(super) mod route;
+mod traffic;
 mod unchanged;
 
 /// Pause after a failed accept. The process is usually out of file descriptors, and an immediate retry would spin.
@@ -336,6 +337,16 @@ impl<A: Api> Server<A> {
         };
         let ip = (from != listen::NO_ADDRESS).then_some(from.ip());
         if let Err(error) = restrictions::check_write(self.settings(), &request.method, ip) {
+            return at_once(now(error));
+        }
+        let arrival = traffic::Arrival {
+            route: endpoint.route,
+            pattern: endpoint.pattern,
+            rest: &request.path[rest_start..],
+            address: ip,
+            at: started,
+        };
+        if let Err(error) = self.admit(&request, &arrival) {
             return at_once(now(error));
         }
         if let (Route::Query(route::Query::One), Some(ip)) = (endpoint.route, ip) {

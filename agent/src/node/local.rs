@@ -58,6 +58,10 @@ impl Node {
         }
         self.reload_tokens(&config.acl.tokens);
         self.inner.rates.reload(config);
+        self.inner.state_limits.store(config.state.clone().into());
+        if let Some(server) = &self.inner.server {
+            server.quota.due.notify_one();
+        }
         local.set_meta(
             own_row(config, self.inner.node_id)
                 .meta

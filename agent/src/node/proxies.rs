@@ -232,8 +232,8 @@ impl Node {
         Ok(list::merge(own, others, &agents.collect::<BTreeSet<_>>()))
     }
 
-    /// Asks the servers in turn. Those of 0.3.0 refuse the requests of this module.
-    async fn ask_until_accepted(
+    /// Asks the servers in turn. Those of 0.3.0 refuse a request that they do not know.
+    pub(super) async fn ask_until_accepted(
         &self,
         request: &Request,
         limit: Duration,

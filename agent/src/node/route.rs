@@ -439,7 +439,11 @@ impl Node {
         }
         let signed = self.with_caller_token(request);
         let sent = signed.as_ref().unwrap_or(request);
-        match sent.send(&self.inner.rpc_pool, server, timeout).await {
+        let is_counted = self.is_server() && !matches!(request, Request::InDatacenter { .. });
+        match sent
+            .send_as(&self.inner.rpc_pool, server, timeout, is_counted)
+            .await
+        {
             Ok(answered) => Some(answered),
             Err(transport::Error::Busy(_)) => Some(Response(Err(Error::Busy))),
             // The server has not received the request, so another attempt cannot apply it twice.

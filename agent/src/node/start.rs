@@ -170,6 +170,7 @@ pub(super) async fn start_speaking(
     };
     let tokens = config.acl.tokens.clone();
     let rates = super::limits::rates::Rates::new(&config);
+    let state_limits = ArcSwap::from_pointee(config.state.clone());
     let node = Node {
         inner: Arc::new(Inner {
             env,
@@ -187,6 +188,8 @@ pub(super) async fn start_speaking(
             events: crate::events::Events::default(),
             request_limit: super::limits::request_limit::RequestLimit::default(),
             rates,
+            traffic: crate::traffic::Traffic::new(),
+            state_limits,
             forwarded: super::route::ForwardedReads::default(),
             leaves: crate::ca::LeafCache::default(),
             proxies: super::proxies::Proxies::default(),
@@ -331,6 +334,7 @@ impl Node {
         self.spawn(watch_disk(self.clone()));
         self.spawn(check_states(self.clone()));
         self.spawn(follow_rate_limit_entries(self.clone()));
+        self.spawn(super::limits::watch_state_size(self.clone()));
         let (node, consensus) = (self.clone(), server.consensus.clone());
         self.spawn(async move {
             let why = consensus.failure().await;
@@ -381,7 +385,7 @@ fn open_server(
         let shared = Arc::new(SharedStore::new(Store::default()));
         let authorizer = super::security::access::Authorizer::new(&config, &env);
         let acl_duty = AclDuty::new(&config.acl, config.acl_replication());
-        let threads = env.threads.clone();
+        let (threads, clock) = (env.threads.clone(), env.clock.clone());
         let started = start_raft(env, config, addresses, protocol, shared.clone());
         let (bound, consensus) = started.await?;
         let service = consensus.service().clone();
@@ -405,6 +409,8 @@ fn open_server(
             logins: Default::default(),
             read_indexes: Arc::default(),
             leaderless_since: Default::default(),
+            quota: Default::default(),
+            clock,
             state_check: Default::default(),
         };
         Ok((bound, server))

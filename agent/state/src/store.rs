@@ -30,6 +30,7 @@ mod entries;
 mod extra_fields;
 mod history;
 mod import;
+mod json_rows;
 mod kv;
 mod lock_delay;
 mod mesh;
@@ -37,7 +38,9 @@ mod mesh_topology;
 mod prepared;
 mod query;
 mod restore;
+mod revisions;
 mod session;
+mod size;
 mod snapshot;
 pub mod topology;
 mod txn;
@@ -79,7 +82,12 @@ pub use prepared::{
 };
 pub use query::{Answer, Mergeable, Query, ServiceGroup};
 pub use restore::{INDEX_MAX, RESTORE_PART_BYTES, RestoreCommand};
+pub use revisions::{
+    Difference, Edit, RevisedTable, RevisionAnswer, RevisionCommand, RevisionQuery,
+    RevisionSettings, RowVersion, Scope, Undo, UndoPlan, UndoTarget,
+};
 pub use session::{Behavior, ServiceCheck, Session, SessionTable};
+pub use size::StatePart;
 pub use txn::{CatalogVerb, KvRead, TXN_RESULT_BYTES_MAX, TxnError, TxnOp, TxnResult};
 pub use virtual_ips::{CONSUL_VIRTUAL, VirtualIp, VirtualIpCommand};
 pub use watch::{Changes, Ticket, WaitLists};
@@ -122,6 +130,7 @@ struct Tables {
     ca: ca::Ca,
     acl: acl::Acl,
     history: history::History,
+    revisions: revisions::Revisions,
     /// Whether checks of type `session` follow their sessions.
     session_checks: bool,
     staging: Option<restore::Staging>,
@@ -155,6 +164,18 @@ struct Change<'a> {
     mesh: BTreeSet<Arc<str>>,
     /// The cluster whose snapshot the command has restored.
     restored_from: Option<Uuid>,
+    /// The keys and config entries that the command has replaced; `None` while their history is off.
+    replaced: Option<Vec<revisions::Replaced>>,
+    /// Accessor ID of the command's token.
+    writer: Option<Uuid>,
+}
+
+impl Change<'_> {
+    fn replaces(&mut self, row: impl FnOnce() -> revisions::Replaced) {
+        if let Some(replaced) = &mut self.replaced {
+            replaced.push(row());
+        }
+    }
 }
 
 /// The indexes of a query's result. `changed` is never above `shown`.
@@ -184,10 +205,13 @@ impl Store {
             changed_topics: &mut self.changed_topics,
             mesh: BTreeSet::new(),
             restored_from: None,
+            replaced: self.tables.revisions.is_on().then(Vec::new),
+            writer: None,
         };
         self.tables.drop_abandoned_restore(stamped.unix_ms);
         let outcome = self.tables.apply(&mut change, &stamped.command);
         self.tables.update_virtual_ips(&mut change);
+        self.tables.revisions.record(&mut change);
         self.restored_from = change.restored_from;
         let is_commit = matches!(
             stamped.command,
@@ -320,13 +344,14 @@ impl Store {
         &self.tables.history.entries
     }
 
-    /// This state as `snapshot save` writes it: without the history, which tells of this cluster's servers, without
+    /// This state as `snapshot save` writes it: without the histories of this cluster's servers and keys, without
     /// [`Store::has_session_checks`], which the next leader sets again, and with the index offset added to its last index.
     /// So releases that know none of these can restore the file.
     #[must_use]
     pub fn without_history(&self) -> Self {
         let mut saved = self.clone();
         saved.tables.history = history::History::default();
+        saved.tables.revisions = revisions::Revisions::default();
         saved.tables.session_checks = false;
         saved.tables.last_index = self.state_index();
         saved.tables.index_offset = 0;
@@ -531,6 +556,11 @@ impl Tables {
                 self.history.add(change, entry);
                 Outcome::Done
             }
+            Command::Revisions(step) => self.revise(change, step),
+            Command::Attributed { writer, command } => {
+                change.writer = *writer;
+                self.apply(change, command)
+            }
             Command::BeginSessionChecks => {
                 self.session_checks = true;
                 for session in self.sessions.rows.values() {
@@ -700,6 +730,7 @@ impl Tables {
             Query::CaConfig => Answer::CaConfig(self.ca.shown_config()),
             Query::Acl(query) => Answer::Acl(self.acl.query(query)),
             Query::History => Answer::History(self.history.entries.to_vec()),
+            Query::Revisions(query) => Answer::Revisions(Box::new(self.revision_answer(query))),
             Query::AddressOwners { address } => {
                 let (nodes, services) = catalog.owners_of(address);
                 Answer::AddressOwners { nodes, services }

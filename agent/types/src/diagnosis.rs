@@ -77,6 +77,10 @@ pub enum Kind {
     ProxiesRejecting,
     /// The tokens of proxies are refused, or cannot read something that they need.
     ProxiesUnauthorized,
+    /// The state is near its quota, or above one that is not enforced.
+    StateLarge,
+    /// The state has reached its quota, so writes are refused.
+    StateFull,
     /// A kind of another release.
     #[default]
     #[serde(other)]
@@ -110,6 +114,8 @@ impl Kind {
             | Self::FailedMembers
             | Self::CriticalNodes
             | Self::CriticalServices
+            | Self::StateLarge
+            | Self::StateFull
             | Self::ProxiesCutOff
             | Self::ProxiesRejecting
             | Self::ProxiesUnauthorized => false,

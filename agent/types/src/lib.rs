@@ -21,6 +21,7 @@ pub mod percent;
 pub mod readiness;
 mod reported_errors;
 mod secret;
+pub mod size;
 pub mod spiffe;
 pub mod suggest;
 pub mod table;

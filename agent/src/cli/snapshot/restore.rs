@@ -31,6 +31,12 @@ struct Flags {
     /// Restore only if the snapshot has this SHA-256 checksum, in hexadecimal
     #[arg(long)]
     sha256: Option<String>,
+    /// Restore only the keys with this prefix, and delete newer ones there; shows the difference and asks first
+    #[arg(long, conflicts_with = "report")]
+    prefix: Option<String>,
+    /// With -prefix: do not ask
+    #[arg(long, requires = "prefix")]
+    yes: Option<bool>,
     /// For jobs: write the result as JSON, or the error, to this file, and wait up to 30s until the agent accepts
     /// connections
     #[arg(long)]
@@ -60,7 +66,16 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         let text = format!("{failed}: {file} has SHA-256 {found}, not {wanted}");
         return Err(Failure::Message(text));
     }
-    let (about, _) = decode(&bytes).map_err(Failure::because(failed))?;
+    let (about, saved) = decode(&bytes).map_err(Failure::because(failed))?;
+    if let Some(prefix) = &flags.prefix {
+        let client = flags
+            .api
+            .client(io)?
+            .in_datacenter(flags.server.datacenter());
+        let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
+        return super::prefix::restore(&client, &saved, prefix, flags::on(flags.yes), io).await;
+    }
+    drop(saved);
     let size = bytes.len();
     // Agents of release 0.2.0 take every container for a snapshot of Consul.
     let bytes = agent_consul_snapshot::unwrap_own(&bytes).map_err(Failure::because(failed))?;

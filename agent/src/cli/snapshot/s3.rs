@@ -25,6 +25,7 @@ use agent_env::RealNet;
 const MESSAGE_CHARS_MAX: usize = 300;
 
 /// A bucket and the credentials for it.
+#[derive(Clone)]
 pub(super) struct S3 {
     bucket: Bucket,
     credentials: Arc<Provider>,
@@ -92,6 +93,39 @@ impl S3 {
         match answer.status {
             StatusCode::OK => Ok(answer.body),
             _ => Err(self.refused("read", key, &answer)),
+        }
+    }
+
+    /// The names of the objects in a folder, without its `prefix`. Names with characters that XML escapes stay escaped.
+    pub(super) async fn names(&self, prefix: &str) -> Result<Vec<String>, String> {
+        let (mut names, mut next): (_, Option<String>) = (Vec::new(), None);
+        loop {
+            let sign = |keys: &Credentials| {
+                let mut action = self.bucket.get_object(Some(keys), "");
+                let params = [("list-type", "2"), ("delimiter", "/"), ("prefix", prefix)];
+                let token = next.as_deref().map(|token| ("continuation-token", token));
+                for (name, value) in params.into_iter().chain(token) {
+                    action.query_mut().insert(name, value.to_owned());
+                }
+                signed(action, &[])
+            };
+            let answer = self.send(Method::GET, sign, &[], Bytes::new()).await?;
+            if answer.status != StatusCode::OK {
+                return Err(self.refused("list", prefix, &answer));
+            }
+            let body = String::from_utf8_lossy(&answer.body);
+            let keys = body
+                .split("<Key>")
+                .skip(1)
+                .filter_map(|rest| rest.split('<').next());
+            names.extend(
+                keys.filter_map(|key| key.rsplit('/').next())
+                    .map(str::to_owned),
+            );
+            match answer.text("NextContinuationToken") {
+                Some(token) if next.as_ref() != Some(&token) => next = Some(token),
+                _ => return Ok(names),
+            }
         }
     }
 

@@ -96,7 +96,6 @@ fn peerings_are_asked_for() {
 fn unsupported_commands_say_so() {
     for (line, wanted) in [
         ("resource list", "resource API"),
-        ("snapshot agent", "Consul Enterprise"),
         ("operator utilization", "Consul Enterprise"),
     ] {
         let said = bad(line, &[]);

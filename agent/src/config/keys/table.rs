@@ -29,7 +29,7 @@ const NO_CLOUD: &str = "use provider=aws, provider=azure or provider=gce in retr
 
 /// Key paths in the order of their bytes. A path includes everything below it.
 ///
-/// Source: Consul's documentation since 1.0, and what its parser accepts besides. `quorum_recovery`,
+/// Source: Consul's documentation since 1.0, and what its parser accepts besides. `history`, `limits.state_quota`, `quorum_recovery`,
 /// `raft_clone` and `raft_set_aside` are this project's own.
 #[rustfmt::skip]
 pub(super) const KEYS: &[(&str, Effect)] = &[
@@ -184,6 +184,10 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("gossip_wan.probe_timeout", Used),
     ("gossip_wan.retransmit_mult", Warned(UNSUPPORTED)),
     ("gossip_wan.suspicion_mult", Used),
+    ("history.enabled", Used),
+    ("history.exclude_prefixes", Used),
+    ("history.max_age", Used),
+    ("history.max_size", Used),
     ("http_config.allow_write_http_from", Used),
     ("http_config.block_endpoints", Used),
     ("http_config.max_header_bytes", Used),
@@ -209,6 +213,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("limits.rpc_max_burst", Used),
     ("limits.rpc_max_conns_per_client", Used),
     ("limits.rpc_rate", Used),
+    ("limits.state_quota", Used),
     ("limits.txn_max_req_len", Used),
     ("locality", Warned(UNSUPPORTED)),
     ("log_file", Used),

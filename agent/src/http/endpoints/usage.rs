@@ -44,6 +44,27 @@ struct Usage<'a> {
     meta: BodyMeta,
 }
 
+/// `GET /v1/operator/usage/state`: the size of the state, its quota and its largest parts.
+pub(crate) async fn state<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    let usage = server.api().state_usage(true).await?;
+    Ok(server.json(&request.params, &usage))
+}
+
+/// `GET /v1/operator/top`: the requests of the last minute, in the datacenter or with `?local` at this agent.
+pub(crate) async fn top<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let is_local = request.params.switch("local")?;
+    if is_local && server.is_remote_datacenter() {
+        return Err(Error::bad_request(
+            "?local cannot be combined with another datacenter",
+        ));
+    }
+    let report = server.api().traffic(!is_local).await?;
+    Ok(server.json(&request.params, &report))
+}
+
 /// Counts nodes and services.
 pub(crate) async fn usage<A: Api>(
     server: &Server<A>,

@@ -47,6 +47,8 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
     let is_read = matches!(method, "GET" | "HEAD");
     match route {
         Route::Kv
+        | Route::History(_)
+        | Route::Undo(_)
         | Route::Health(_)
         | Route::Session(
             Session::Create

@@ -128,6 +128,7 @@ async fn requests<A: Api>(
             without_body,
         };
         send(server, http1, response, framing).await?;
+        http1.end_request();
         agent_env::leave_pool().await;
         if !framing.keep_alive {
             return linger(http1).await;

@@ -9,9 +9,9 @@ use super::route::{
 use super::{ResponseFuture, Server};
 use crate::http::Api;
 use crate::http::endpoints::{
-    acl, agent, autopilot, catalog, config, connect, coordinate, event, health, intentions,
-    keyring, kv, local, mesh, query, raft, session, snapshot, status, tokens, txn, ui, unsupported,
-    usage,
+    acl, agent, autopilot, catalog, config, connect, coordinate, event, health, history,
+    intentions, keyring, kv, local, mesh, query, raft, session, snapshot, status, tokens, txn, ui,
+    unsupported, usage,
 };
 use crate::http::request::Request;
 use agent_state::CheckStatus;
@@ -33,6 +33,8 @@ impl<A: Api> Server<A> {
     ) -> ResponseFuture<'_> {
         match route {
             Route::Kv => Box::pin(kv::handle(self, request, rest)),
+            Route::History(table) => boxed!(history::history(self, request, table, rest).await),
+            Route::Undo(table) => boxed!(history::undo(self, request, table, rest).await),
             Route::Status(route) => self.dispatch_status(route, request),
             Route::Agent(route) => self.dispatch_agent(route, request, rest),
             Route::Local(route) => self.dispatch_local(route, request, rest),
@@ -175,6 +177,8 @@ impl<A: Api> Server<A> {
             }
             Operator::RaftVerify => boxed!(raft::verify(self, &request).await),
             Operator::Usage => boxed!(usage::usage(self, &request).await),
+            Operator::StateUsage => boxed!(usage::state(self, &request).await),
+            Operator::Top => boxed!(usage::top(self, &request).await),
             Operator::Keyring => boxed!(keyring::handle(self, request).await),
         }
     }

@@ -20,6 +20,7 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use tokio_util::io::poll_read_buf;
 
+use crate::traffic::Sample;
 use agent_env::BoxStream;
 
 mod chunked;
@@ -85,6 +86,8 @@ struct Inner {
     may_block: bool,
     /// Of the current request, if they are kept.
     client_headers: Option<Box<ClientHeaders>>,
+    /// Of the current request, if it is counted.
+    sample: Option<Box<Sample>>,
 }
 
 enum RemainingBody {
@@ -114,6 +117,7 @@ impl Http1Stream {
             pending_continue: b"",
             may_block: false,
             client_headers: None,
+            sample: None,
         })))
     }
 
@@ -127,6 +131,20 @@ impl Http1Stream {
         let mut inner = self.lock();
         let kept = inner.client_headers.as_deref_mut();
         kept.map(std::mem::take).unwrap_or_default()
+    }
+
+    /// Adds the bytes of the current request and its response to a sample, and keeps it until [`Http1Stream::end_request`].
+    pub(crate) fn keep_sample(&self, mut sample: Box<Sample>, is_stream: bool) {
+        let mut inner = self.lock();
+        if inner.may_block || is_stream {
+            sample.wait();
+        }
+        inner.sample = Some(sample);
+    }
+
+    /// Notes that the response has been sent.
+    pub(crate) fn end_request(&self) {
+        self.lock().sample = None;
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -150,7 +168,13 @@ impl Http1Stream {
     /// Reads the current request's body, of at most `limit` bytes. After cancellation the connection must be closed.
     pub(crate) async fn body(&self, limit: usize) -> Result<Bytes, BodyError> {
         let mut body = Vec::new();
-        poll_fn(|context| self.lock().poll_body(context, &mut body, limit)).await?;
+        poll_fn(|context| {
+            let mut inner = self.lock();
+            let read = ready!(inner.poll_body(context, &mut body, limit));
+            inner.count(body.len());
+            Poll::Ready(read)
+        })
+        .await?;
         Ok(body.into())
     }
 
@@ -405,10 +429,17 @@ impl Inner {
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
+            self.count(written);
             *bytes = &bytes[written..];
         }
         // Also without bytes: TLS may still hold those of the last call.
         Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn count(&mut self, bytes: usize) {
+        if let Some(sample) = &mut self.sample {
+            sample.bytes += bytes as u64;
+        }
     }
 
     /// Removes consumed input from the buffer.

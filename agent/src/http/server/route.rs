@@ -1,9 +1,13 @@
 //! The table of endpoints: path, methods and route.
 
+use agent_state::RevisedTable;
+
 /// The route of an endpoint, by family. [`super::dispatch`] calls its handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Route {
     Kv,
+    History(RevisedTable),
+    Undo(RevisedTable),
     Status(Status),
     Agent(Agent),
     Local(Local),
@@ -157,6 +161,8 @@ pub(crate) enum Operator {
     RaftTransferLeader,
     RaftVerify,
     Usage,
+    StateUsage,
+    Top,
     Keyring,
 }
 
@@ -388,6 +394,12 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     endpoint("/v1/agent/token/", PUT, Route::Tokens(Tokens::SetAgentToken)),
     // Not in Consul.
     endpoint("/v1/connect/proxy-status", GET, Route::Mesh(Mesh::ProxyStatus)),
+    endpoint("/v1/operator/top", GET, Route::Operator(Operator::Top)),
+    endpoint("/v1/operator/usage/state", GET, Route::Operator(Operator::StateUsage)),
+    endpoint("/v1/history/kv/", &["GET", "DELETE"], Route::History(RevisedTable::Keys)),
+    endpoint("/v1/history/config/", &["GET", "DELETE"], Route::History(RevisedTable::Entries)),
+    endpoint("/v1/undo/kv/", &["GET", "PUT"], Route::Undo(RevisedTable::Keys)),
+    endpoint("/v1/undo/config/", GET, Route::Undo(RevisedTable::Entries)),
     // Not in Consul: for the overview of this project's web interface.
     endpoint("/v1/internal/ui/cluster", GET, Route::Ui(Ui::Cluster)),
     endpoint("/v1/internal/ui/syntax/", POST, Route::Ui(Ui::Syntax)),

@@ -235,6 +235,26 @@ impl Api for Arc<FakeNode> {
         })
     }
 
+    fn sample_request(
+        &self,
+        _: &str,
+        _: tokio::time::Instant,
+    ) -> Option<Box<crate::traffic::Sample>> {
+        None
+    }
+
+    fn admits_client(&self, _: &str, _: Option<std::net::IpAddr>) -> bool {
+        true
+    }
+
+    async fn traffic(&self, _: bool) -> Result<crate::rpc::TrafficReport, NodeError> {
+        Ok(crate::rpc::TrafficReport::default())
+    }
+
+    async fn state_usage(&self, _: bool) -> Result<crate::rpc::StateUsage, NodeError> {
+        Ok(crate::rpc::StateUsage::default())
+    }
+
     async fn proxy_status(&self) -> Result<crate::rpc::ProxyList, NodeError> {
         Ok(crate::rpc::ProxyList::default())
     }

@@ -11,7 +11,7 @@ use crate::leader::{SUPPORTS_HISTORY, all_servers_support};
 use crate::node::{
     Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
 };
-use crate::rpc::{ProxyStatus, ServerStatus};
+use crate::rpc::{ProxyStatus, ServerStatus, StateUsage};
 use crate::tls::expiry::CertificateFile;
 use agent_client::tls::pem::Validity;
 use agent_env::PendingCall;
@@ -40,6 +40,8 @@ pub struct ClusterObservations {
     pub catalog: Option<CatalogHealth>,
     /// The proxies and gateways, from any server.
     pub proxies: Vec<ProxyStatus>,
+    /// The size of the state, from the leader.
+    pub state_usage: Option<StateUsage>,
     /// Id of the cluster.
     pub cluster_id: Option<Uuid>,
     /// Health of the servers; `None` without a leader.
@@ -118,6 +120,10 @@ impl Node {
             },
             ..ClusterObservations::default()
         };
+        if observations.health.is_some() {
+            let usage = timeout(ASK_TIMEOUT, node.state_usage(false)).await;
+            observations.state_usage = usage.ok().and_then(Result::ok);
+        }
         if node.remote_datacenter.is_none() {
             if observations.health.is_none() {
                 observations.statuses = node.server_statuses(&observations.members).await;

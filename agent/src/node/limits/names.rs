@@ -1,7 +1,7 @@
 //! Names of the operations that rate limits apply to. The `rate-limit` config entry can exclude them.
 
 /// All names.
-const NAMES: [&str; 82] = [
+const NAMES: [&str; 84] = [
     "ACL.AuthMethodDelete",
     "ACL.AuthMethodList",
     "ACL.AuthMethodRead",
@@ -54,6 +54,8 @@ const NAMES: [&str; 82] = [
     "Health.NodeChecks",
     "Health.ServiceChecks",
     "Health.ServiceNodes",
+    "History.Apply",
+    "History.Get",
     "Intention.Check",
     "Intention.Match",
     "Internal.Apply",

@@ -64,6 +64,11 @@ impl Operation {
     /// The Raft configuration.
     pub(crate) const RAFT_CONFIGURATION: Self = exempt("Operator.RaftGetConfiguration");
 
+    /// Whether no limit applies to it.
+    pub(crate) fn is_exempt(self) -> bool {
+        self.kind == Kind::Exempt
+    }
+
     /// Classifies a request of another node by its content; wrappers do not matter.
     pub(crate) fn of_request(request: &Request) -> Self {
         match request {
@@ -82,6 +87,9 @@ impl Operation {
             Request::Status { .. } => exempt("Internal.ServerStatus"),
             Request::ReportProxies { .. } => write("Internal.ReportProxies"),
             Request::Proxies { .. } => read("Internal.ProxyStatus"),
+            Request::Traffic { .. } => exempt("Operator.Top"),
+            Request::StateUsage { .. } => exempt("Operator.StateUsage"),
+            Request::ServerLimits => exempt("Internal.ServerLimits"),
             Request::Health => exempt("Operator.ServerHealth"),
             Request::RenewSession(_) => write("Session.Renew"),
             Request::Save { .. } | Request::SnapshotPiece { .. } => Self::SNAPSHOT,
@@ -115,6 +123,7 @@ impl Operation {
     pub(crate) fn of_command(command: &Command) -> Self {
         match command {
             Command::Kv(_) => write("KVS.Apply"),
+            Command::Revisions(_) => write("History.Apply"),
             Command::Txn(_) => write("Txn.Apply"),
             Command::Reserved(never) => match *never {},
             Command::Register(_) => write("Catalog.Register"),
@@ -146,6 +155,7 @@ impl Operation {
             | Command::Virtual(VirtualIpCommand::Begin)
             | Command::Ca(_)
             | Command::History(_)
+            | Command::Attributed { .. }
             | Command::BeginSessionChecks => INTERNAL,
         }
     }
@@ -174,6 +184,7 @@ impl Operation {
             Query::History => return exempt("Internal.History"),
             // They return only an index or an id.
             Query::Noop | Query::ClusterId => return exempt("Status.Ping"),
+            Query::Revisions(_) => "History.Get",
             Query::KvGet { .. } => "KVS.Get",
             Query::KvList { .. } => "KVS.List",
             Query::KvKeys { .. } => "KVS.ListKeys",

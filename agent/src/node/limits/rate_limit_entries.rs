@@ -2,7 +2,7 @@
 
 use crate::node::Node;
 use crate::node::limits::operation_name;
-use agent_state::entries::rate_limit::{KIND, NAME, RateLimit};
+use agent_state::entries::rate_limit::{KIND, NAME, RateLimit, client_rates};
 use agent_state::entries::source_limit::{self, source_limits};
 use agent_state::{Answer, ConfigEntry, Query};
 
@@ -23,7 +23,14 @@ pub(in crate::node) async fn follow_rate_limit_entries(node: Node) {
         let limit = entry.and_then(RateLimit::with_priority);
         let modify_index = entry.map_or(0, |entry| entry.modify_index);
         if std::mem::replace(&mut modified, modify_index) != modify_index {
-            log(entry, limit.as_ref());
+            let clients = entry.map(client_rates).unwrap_or_default();
+            if clients.is_empty() || limit.is_some() {
+                log(entry, limit.as_ref());
+            }
+            for (client, rate) in &clients {
+                tracing::info!(target: "rpc", ?client, rate, "the rate-limit config entry limits a client");
+            }
+            node.inner.rates.set_client_rates(clients);
         }
         let by_source = match (&limit, store.query(&query)) {
             (None, Answer::Entries(found)) => source_limits(&found),

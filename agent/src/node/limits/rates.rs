@@ -4,12 +4,13 @@
 //!
 //! Raft and gossip are never limited: they have their own connections and code.
 
-use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use arc_swap::ArcSwapOption;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::source_rates::SourceRates;
 use crate::config::{self, CallLimit, Config, RequestLimits, RequestMode};
@@ -17,7 +18,7 @@ use crate::metrics::{Counter, Metrics};
 use crate::node::limits::{Bucket, Kind, Operation, operation_name};
 use crate::node::{Error, Node};
 use crate::rpc::Request;
-use agent_state::entries::rate_limit::RateLimit;
+use agent_state::entries::rate_limit::{LimitedClient, RateLimit};
 use agent_state::entries::source_limit::SourceLimit;
 
 /// Most log lines per second about requests over a limit. Further ones are only counted, so that a flood of requests
@@ -32,6 +33,8 @@ pub(crate) struct Rates {
     settings: Mutex<RequestSettings>,
     /// Limits of the requests of each client agent; empty without such config entries.
     by_source: ArcSwapOption<SourceRates>,
+    /// Limits of single tokens and addresses; empty without any.
+    by_client: ArcSwapOption<BTreeMap<LimitedClient, Mutex<Bucket>>>,
     /// Limit of requests that the agent sends to servers; empty if disabled.
     calls: ArcSwapOption<Calls>,
     log_lines: Mutex<Bucket>,
@@ -149,6 +152,7 @@ impl Rates {
             requests: ArcSwapOption::empty(),
             settings: Mutex::default(),
             by_source: ArcSwapOption::empty(),
+            by_client: ArcSwapOption::empty(),
             calls: ArcSwapOption::empty(),
             log_lines: Mutex::new(Bucket::new(LOG_LINES_PER_SECOND, LOG_LINES_PER_SECOND)),
             counters: OnceLock::new(),
@@ -190,6 +194,39 @@ impl Rates {
                 self.by_source.store(Some(Arc::new(rates)));
             }
         }
+    }
+
+    /// Applies the limits of single clients. Each may send the requests of one second at once.
+    pub(crate) fn set_client_rates(&self, rates: BTreeMap<LimitedClient, f64>) {
+        let bucket =
+            |(client, rate): (_, f64)| (client, Mutex::new(Bucket::new(rate, rate.ceil())));
+        let buckets = (!rates.is_empty()).then(|| rates.into_iter().map(bucket).collect());
+        self.by_client.store(buckets.map(Arc::new));
+    }
+
+    /// Whether any token or address has a limit.
+    pub(crate) fn has_client_limits(&self) -> bool {
+        self.by_client.load().is_some()
+    }
+
+    /// Counts a request against the limits of its token and address. False if it is over one.
+    pub(crate) fn count_client(
+        &self,
+        accessor: impl FnOnce() -> Option<Uuid>,
+        address: Option<IpAddr>,
+    ) -> bool {
+        let Some(buckets) = &*self.by_client.load() else {
+            return true;
+        };
+        let token = accessor().map(|id| ("token", LimitedClient::Token(id)));
+        let address = address.map(|ip| ("address", LimitedClient::Address(ip.to_canonical())));
+        let exceeded = token.into_iter().chain(address).find(|(_, client)| {
+            (buckets.get(client)).is_some_and(|bucket| !take(bucket, Instant::now()))
+        });
+        if let (Some((kind, _)), Some(counters)) = (exceeded, self.counters.get()) {
+            (counters.metrics).count("rpc.rate_limit.client_exceeded", &[("limit_type", kind)]);
+        }
+        exceeded.is_none()
     }
 
     fn change_settings(&self, change: impl FnOnce(&mut RequestSettings)) {

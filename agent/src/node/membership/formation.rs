@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::bootstrap::{Decision, Reason, Situation, decide};
 use crate::config::{Bootstrap, Config};
 use crate::leader::peers::server_addr;
+use crate::node::limits::quota::new_cluster_id;
 use crate::rpc::{Promise, Request, Response};
 use agent_env::Env;
 use agent_gossip::{Gossip, Member};
@@ -162,7 +163,9 @@ impl Formation {
     }
 
     async fn form_alone(&self) -> Result<(), String> {
-        let cluster = self.own_promise().unwrap_or_else(|| self.env.random.uuid());
+        let cluster = self
+            .own_promise()
+            .unwrap_or_else(|| new_cluster_id(self.env.random.uuid()));
         let identity = self.consensus.identity();
         // The promise is stored before Raft is initialized, so that after a crash in between the cluster gets the same
         // id.
@@ -200,7 +203,9 @@ impl Formation {
                 "this server has promised to join the cluster that {name} ({initiator}) is forming; waiting for it"
             ));
         }
-        let cluster = self.own_promise().unwrap_or_else(|| self.env.random.uuid());
+        let cluster = self
+            .own_promise()
+            .unwrap_or_else(|| new_cluster_id(self.env.random.uuid()));
         let own = self.node_id;
         identity
             .in_background(move |identity| identity.promise_to(cluster, own))

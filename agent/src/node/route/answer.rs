@@ -99,6 +99,7 @@ impl Node {
             | Request::Oidc(_)
             | Request::Logout
             | Request::VerifyState
+            | Request::StateUsage { .. }
             | Request::ReplicationStatus) => {
                 Box::pin(async move { server.answer_as_leader(&request, self, deadline).await })
             }
@@ -126,6 +127,11 @@ impl Node {
                 .answer_proxies(server, all_servers)
                 .map(Response)
                 .boxed(),
+            Request::Traffic { all_servers } => self
+                .traffic(all_servers)
+                .map(|report| Response(report.map(Box::new).map(Answer::Traffic)))
+                .boxed(),
+            Request::ServerLimits => at_once(Ok(Answer::ServerLimits(self.server_limits()))),
             Request::ReportProxies { agent, proxies } => {
                 self.keep_proxy_report(agent, proxies);
                 at_once(Ok(Answer::Done))

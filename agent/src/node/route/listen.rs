@@ -131,7 +131,23 @@ impl Handler for Calls {
                 "unknown method {method}"
             )));
         }
-        let answered = match Request::decode(&body) {
+        let (mut sample, mut is_admitted) = (None, true);
+        let request = Request::decode_counted(&body).map(|(request, is_counted)| {
+            if !is_counted {
+                is_admitted = self.node.admits_call(&request, self.from.ip());
+                sample = self.node.sample_call(&request, self.from.ip());
+            }
+            request
+        });
+        let mut count = |response: Bytes| {
+            if let Some(sample) = &mut sample {
+                (sample.bytes, sample.is_refused) =
+                    ((body.len() + response.len()) as u64, !is_admitted);
+            }
+            response
+        };
+        let answered = match request {
+            Ok(_) if !is_admitted => Response(Err(crate::node::Error::RateExceeded)),
             // The sender tries again, on a connection whose start names the cluster.
             Ok(request) if self.is_unchecked(version) && request.needs_cluster() => {
                 Response(Err(crate::node::Error::NoLeader))
@@ -143,7 +159,7 @@ impl Handler for Calls {
                     let response = calls.answer(request, deadline, &share).await?;
                     Some(share.attach(encode_read(response)))
                 };
-                return Ok(self.node.env().threads.spread(answer).await);
+                return Ok(self.node.env().threads.spread(answer).await.map(count));
             }
             Ok(request) => match self.answer(request, deadline, &ReplyShare::default()).await {
                 Some(answered) => answered,
@@ -153,7 +169,7 @@ impl Handler for Calls {
             // A request that a later version added. The sender falls back to an older one.
             Err(error) => Response(Err(crate::node::Error::Refused(error.to_string()))),
         };
-        Ok(Some(answered.encode()))
+        Ok(Some(count(answered.encode())))
     }
 }
 

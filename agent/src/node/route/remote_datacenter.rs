@@ -208,6 +208,7 @@ impl Node {
             }
             Request::Status { catalog } => node.answer_status(catalog).await,
             Request::Proxies { .. } => node.proxy_status().await.map(Answer::Proxies),
+            Request::Traffic { .. } => node.traffic(true).await.map(Box::new).map(Answer::Traffic),
             Request::Fire(event) => node.fire(event).await.map(|()| Answer::Done),
             Request::Save { stale } => match node.save(stale).await {
                 Ok(saved) => self.hold_snapshot(saved),
@@ -223,6 +224,7 @@ impl Node {
             | Request::Oidc(_)
             | Request::Logout
             | Request::VerifyState
+            | Request::StateUsage { .. }
             | Request::ReplicationStatus) => node.call_leader(request).await,
             // Requests with which servers form a cluster or replicate the log stay within a datacenter.
             _ => Err(Error::Refused(
@@ -261,6 +263,9 @@ pub(super) fn is_repeatable(request: &Request) -> bool {
         | Request::Status { .. }
         | Request::Proxies { .. }
         | Request::ReportProxies { .. }
+        | Request::Traffic { .. }
+        | Request::StateUsage { .. }
+        | Request::ServerLimits
         | Request::Datacenters => true,
         Request::InDatacenter { request, .. } | Request::WithToken { request, .. } => {
             is_repeatable(request)

@@ -98,7 +98,7 @@ impl Server {
             let limit = deadline.min(Instant::now() + INITIAL_TOKEN_TIME_MAX);
             let _ = tokio::time::timeout_at(limit, self.acl_duty.settled()).await;
         }
-        let (command, is_bootstrap) = match self.admit(caller, command)? {
+        let (mut command, is_bootstrap) = match self.admit(caller, command)? {
             Admitted::Command(command) => (command, false),
             Admitted::Bootstrap(command) => (command, true),
             Admitted::Refused(outcome) => return Ok(outcome),
@@ -113,6 +113,18 @@ impl Server {
             if let Some(refusal) = refusal {
                 return Ok(refusal);
             }
+        }
+        let is_refused = {
+            let store = self.shared.load();
+            let is_refused = self.quota.refuses(&store, &command);
+            if store.revision_settings().is_some() {
+                let writer = self.holder(&store, caller)?.map(|holder| holder.accessor());
+                command = Stamped::attribute(command, writer, self.clock.unix_ms());
+            }
+            is_refused
+        };
+        if is_refused {
+            return Err(Box::pin(self.quota_refusal(caller)).await);
         }
         match tokio::time::timeout_at(deadline, self.consensus.propose(command)).await {
             Ok(Ok(Outcome::Done)) if is_bootstrap => {
@@ -335,6 +347,14 @@ impl Server {
             Request::VerifyState => Box::pin(self.compare_states(node, deadline))
                 .await
                 .map(Answer::StateReport),
+            Request::StateUsage { is_detailed } => {
+                let usage = self.quota.usage(&self.shared.load());
+                match *is_detailed || usage.is_near_quota() {
+                    true => Box::pin(self.detailed_usage(&node.caller)).await,
+                    false => Ok(usage),
+                }
+                .map(|usage| Answer::StateUsage(Box::new(usage)))
+            }
             Request::Logout => self.logout(node, deadline).await,
             Request::ReplicationStatus => Ok(Answer::ReplicationStatus(Box::new(
                 self.acl_replication_status(node),

@@ -659,7 +659,10 @@ impl Server {
         request: &Request,
     ) -> Result<(), Error> {
         // Clients find the leader with it, also those whose token cannot be resolved at the moment.
-        if matches!(request, Request::Peers | Request::Status { catalog: false }) {
+        if matches!(
+            request,
+            Request::Peers | Request::Status { catalog: false } | Request::ServerLimits
+        ) {
             return Ok(());
         }
         let store = self.shared.load();
@@ -668,9 +671,11 @@ impl Server {
         };
         let need = |resource, name: &str, access| Ok(holder.need(resource, name, access)?);
         match request {
-            Request::RaftConfiguration(_) | Request::Health | Request::Status { .. } => {
-                need(Resource::Operator, "", Access::Read)
-            }
+            Request::RaftConfiguration(_)
+            | Request::Health
+            | Request::Status { .. }
+            | Request::Traffic { .. }
+            | Request::StateUsage { .. } => need(Resource::Operator, "", Access::Read),
             Request::RemovePeer(_)
             | Request::TransferLeader(_)
             | Request::VerifyState
@@ -713,6 +718,7 @@ impl Server {
             | Request::Release(_)
             | Request::Confirm(_)
             | Request::HasRoom
+            | Request::ServerLimits
             | Request::Proxies { .. }
             | Request::StateCheck { .. }
             | Request::Login(_)

@@ -83,6 +83,7 @@ impl Server {
             gauges.push(("autopilot.healthy", healthy));
             let tolerance = health.failure_tolerance as f64;
             gauges.push(("autopilot.failure_tolerance", tolerance));
+            gauges.extend(self.quota_gauges());
             let store = self.shared.load();
             let running = store.agentless_proxies().filter(|one| one.is_running);
             gauges.push(("state.agentless_proxies", running.count() as f64));

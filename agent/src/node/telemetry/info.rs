@@ -73,6 +73,17 @@ pub(in crate::node) fn info(node: &Node) -> BTreeMap<String, Block> {
             let formats = formats.map(|(name, versions)| (name, versions.to_string()));
             // Not in Consul. The operator reads it before it gives the servers another image.
             blocks.insert("formats".to_owned(), formats.collect());
+            let usage = server.quota.usage(&server.shared.load());
+            if let Some(quota) = usage.quota_bytes.filter(|_| server.leads()) {
+                // Not in Consul. The operator makes a condition of it.
+                let state = block([
+                    ("bytes", usage.bytes.to_string()),
+                    ("near_quota", usage.is_near_quota().to_string()),
+                    ("quota_bytes", quota.to_string()),
+                    ("quota_enforced", usage.is_enforced.to_string()),
+                ]);
+                blocks.insert("state".to_owned(), state);
+            }
             let status = server.consensus.status();
             let cluster = server.consensus.identity().cluster();
             let mut consul = block([

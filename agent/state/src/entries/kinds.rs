@@ -592,6 +592,12 @@ const REQUEST_LIMIT: &[Field] = &[
     given("Resource", RATES),
 ];
 
+const CLIENT_LIMIT: Shape = Object(&[
+    given("AccessorID", Text),
+    given("Address", Text),
+    always("Rate", Optional(&Float)),
+]);
+
 /// Its keys are spelled as Consul's client has them.
 const RATE_LIMIT: &[Field] = &[
     given(
@@ -601,6 +607,8 @@ const RATE_LIMIT: &[Field] = &[
             always("WriteRate", Optional(&Float)),
             always("priority", Bool),
             always("excludeEndpoints", TEXTS),
+            // Not in Consul.
+            given("Clients", List(&CLIENT_LIMIT)),
         ]),
     ),
     META,

@@ -1,8 +1,12 @@
 //! The `rate-limit` config entry, which limits the requests that every server answers. Pure.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use super::validation::list;
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::validation::{list, text};
 use super::{ConfigEntry, body};
 
 /// Its kind.
@@ -43,11 +47,49 @@ impl RateLimit {
     }
 }
 
+/// Somebody whose requests have a limit of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LimitedClient {
+    /// The token with this accessor ID.
+    Token(Uuid),
+    /// An address.
+    Address(IpAddr),
+}
+
+/// The requests per second that each server accepts from single clients. These need no priority.
+pub fn client_rates(entry: &ConfigEntry) -> BTreeMap<LimitedClient, f64> {
+    let body = body(entry);
+    let clients = list(&body["config"], "Clients").iter();
+    clients.filter_map(|one| client_rate(one).ok()).collect()
+}
+
+fn client_rate(client: &Value) -> Result<(LimitedClient, f64), &'static str> {
+    let who = match (text(client, "AccessorID"), text(client, "Address")) {
+        ("", "") => Err("needs AccessorID or Address"),
+        (id, "") => {
+            (id.parse().map(LimitedClient::Token)).map_err(|_| "has an AccessorID that is no UUID")
+        }
+        ("", address) => match address.parse::<IpAddr>() {
+            Ok(address) => Ok(LimitedClient::Address(address.to_canonical())),
+            Err(_) => Err("has an Address that is no IP address"),
+        },
+        _ => Err("cannot have both AccessorID and Address"),
+    };
+    let rate = client["Rate"].as_f64().filter(|rate| *rate >= 0.0);
+    Ok((
+        who?,
+        rate.ok_or("needs a Rate of at least 0, in requests per second")?,
+    ))
+}
+
 /// Validates an entry.
 pub(super) fn check(fields: &Value) -> Result<(), String> {
     let Some(config) = fields.get("config") else {
         return Err("Config is required".to_owned());
     };
+    for (at, client) in list(config, "Clients").iter().enumerate() {
+        client_rate(client).map_err(|why| format!("Config.Clients[{at}] {why}"))?;
+    }
     for name in ["ReadRate", "WriteRate"] {
         let rate = config.get(name).and_then(Value::as_f64);
         if rate.is_some_and(|rate| rate < 0.0) {

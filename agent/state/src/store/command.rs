@@ -16,6 +16,7 @@ use super::history::HistoryEntry;
 use super::lock_delay::DelayedKey;
 use super::prepared::PreparedQueryCommand;
 use super::restore::RestoreCommand;
+use super::revisions::RevisionCommand;
 use super::session::Session;
 use super::txn::{TxnError, TxnOp, TxnResult};
 use super::virtual_ips::VirtualIpCommand;
@@ -34,6 +35,14 @@ const LAST_WITH_VALUE: u32 = 3;
 
 /// The position of [`Command::CheckedEntry`] among the commands.
 const CHECKED_ENTRY: u32 = 16;
+
+/// The position of [`Command::Attributed`], and those of the commands that it is put around: `Kv`, `Txn`,
+/// `CheckedEntry` and `Revisions`.
+const ATTRIBUTED: u32 = 23;
+const ATTRIBUTABLE: [u32; 4] = [KV, 10, CHECKED_ENTRY, 22];
+
+/// Largest difference in milliseconds between the clocks of proposer and leader that the history accepts.
+const CLOCK_SKEW_MS_MAX: u64 = 1000;
 
 /// A command with its timestamp, as stored in the Raft log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -61,8 +70,29 @@ impl Stamped {
     /// Whether the bytes begin like a [`Command::Acl`]. Decodes nothing else.
     pub fn is_acl(bytes: &[u8]) -> bool {
         const VARIANT: u32 = 19;
-        let start = postcard::take_from_bytes::<(u64, u32)>(bytes.get(1..).unwrap_or_default());
-        matches!(start, Ok(((_, VARIANT), _)))
+        matches!(split_head(bytes), Some((_, VARIANT, _)))
+    }
+
+    /// Whether the bytes begin like a [`Command::Kv`]. Decodes nothing else.
+    pub fn is_kv(bytes: &[u8]) -> bool {
+        matches!(split_head(bytes), Some((_, KV, _)))
+    }
+
+    /// Gives an encoded change of keys or config entries its writer and the leader's time, for the history.
+    pub fn attribute(bytes: Bytes, writer: Option<Uuid>, unix_ms: u64) -> Bytes {
+        match split_head(&bytes) {
+            Some((sent_ms, position, rest))
+                if ATTRIBUTABLE.contains(&position)
+                    && (writer.is_some() || sent_ms.abs_diff(unix_ms) > CLOCK_SKEW_MS_MAX) =>
+            {
+                let mut attributed = Vec::with_capacity(32 + rest.len());
+                let head = (VERSION, unix_ms, ATTRIBUTED, writer, position);
+                encoding::append(&head, &mut attributed);
+                attributed.extend_from_slice(rest);
+                attributed.into()
+            }
+            _ => bytes,
+        }
     }
 
     /// Deserialises what [`Stamped::encode`] wrote.
@@ -71,6 +101,13 @@ impl Stamped {
     /// When the bytes are truncated, damaged or from a newer version. The server must then stop: skipping a command would
     /// make its state diverge.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        // Any depth of these would overflow the stack.
+        if let Some((_, ATTRIBUTED, rest)) = split_head(bytes)
+            && let Ok(((_, ATTRIBUTED), _)) = postcard::take_from_bytes::<(Option<Uuid>, u32)>(rest)
+        {
+            let what = "a command has two writers";
+            return Err(DecodeError::Inconsistent { what });
+        }
         match bytes.split_first() {
             None => Err(DecodeError::Empty),
             Some((&VERSION, body)) => match postcard::take_from_bytes(body) {
@@ -107,8 +144,7 @@ impl Stamped {
     /// The change of a [`Command::CheckedEntry`] in the bytes of [`Stamped::encode`]. Other commands are not deserialised, and
     /// have none.
     pub fn config_entry_change(bytes: &[u8]) -> Option<ConfigEntryCommand> {
-        let (_, body) = bytes.split_first()?;
-        let ((_, position), _) = postcard::take_from_bytes::<(u64, u32)>(body).ok()?;
+        let (_, position, _) = split_head(bytes)?;
         if position != CHECKED_ENTRY {
             return None;
         }
@@ -117,6 +153,13 @@ impl Stamped {
             _ => None,
         }
     }
+}
+
+/// The time of an encoded [`Stamped`], the position of its command, and the bytes after these.
+fn split_head(bytes: &[u8]) -> Option<(u64, u32, &[u8])> {
+    let ((version, unix_ms, position), rest) =
+        postcard::take_from_bytes::<(u8, u64, u32)>(bytes).ok()?;
+    (version == VERSION).then_some((unix_ms, position, rest))
 }
 
 /// The bytes before the length of a value, the value, and the bytes after it. `None` unless the command writes one key, and
@@ -197,6 +240,15 @@ pub enum Command {
     History(Box<HistoryEntry>),
     /// From now on, checks of type `session` follow the sessions that they name.
     BeginSessionChecks,
+    /// Configures or changes the history of keys and config entries, or undoes changes.
+    Revisions(Box<RevisionCommand>),
+    /// Another command with its writer, for that history. Only the leader makes one, with [`Stamped::attribute`].
+    Attributed {
+        /// Accessor ID of the token.
+        writer: Option<Uuid>,
+        /// The command.
+        command: Box<Command>,
+    },
 }
 
 impl Command {

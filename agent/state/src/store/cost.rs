@@ -47,6 +47,8 @@ impl Store {
         let (tables, enough) = (&self.tables, QUICK_COMMAND_ROWS_MAX + 1);
         let rows = match command {
             Command::Restore(RestoreCommand::Commit { .. }) => return true,
+            Command::Attributed { command, .. } => return self.is_slow(command),
+            Command::Revisions(_) => tables.revisions.list.len() + tables.kv.entries.len(),
             Command::Kv(command) => tables.rows_of_write(command, enough),
             Command::Txn(ops) => tables.rows_of_txn(ops, enough),
             Command::ReapTombstones { .. } => tables.kv.tombstones(),
@@ -58,7 +60,7 @@ impl Store {
             }
             _ => 0,
         };
-        rows > QUICK_COMMAND_ROWS_MAX
+        rows + tables.revisions.rows_of_next_write() > QUICK_COMMAND_ROWS_MAX
     }
 }
 
@@ -72,6 +74,9 @@ impl Tables {
                 self.rows_below(prefix, enough)
             }
             Query::Txn(ops) => self.rows_of_txn(ops, enough),
+            Query::Revisions(query) => {
+                self.revisions.list.len() + self.rows_below(&query.scope().name, enough)
+            }
             Query::Nodes { .. } => nodes,
             Query::Services { meta } if meta.is_empty() => lookups.names_len() / NAMES_PER_ROW,
             Query::Services { .. }

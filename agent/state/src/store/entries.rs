@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::command::{Outcome, Refusal};
 use super::query::Answer;
+use super::revisions::Replaced;
 use super::{Change, Indexes, virtual_ips};
 use crate::entries::binding::status;
 use crate::entries::chain::EntryLookup;
@@ -170,6 +171,7 @@ impl Entries {
         if cas.is_some_and(|cas| cas != modified) {
             return Outcome::Bool(false);
         }
+        let replaced = || Replaced::Entry(format!("{}/{name}", key.0).into(), old.cloned());
         match step {
             // An equal entry changes nothing and wakes no query.
             ConfigEntryCommand::Set { entry, .. }
@@ -184,12 +186,14 @@ impl Entries {
                 if let Some(old) = old {
                     change.mesh.extend(virtual_ips::affected(old));
                 }
+                change.replaces(replaced);
                 let kind = row.kind.clone();
                 self.rows.insert(key, Arc::new(row));
                 self.changed(change, &kind, name);
             }
             ConfigEntryCommand::Delete { .. } if old.is_none() => {}
             ConfigEntryCommand::Delete { kind, .. } => {
+                change.replaces(replaced);
                 if let Some(old) = self.rows.remove(&key) {
                     change.mesh.extend(virtual_ips::affected(&old));
                 }

@@ -9,7 +9,9 @@ use uuid::Uuid;
 
 use super::command::{KvCommand, KvOp, KvWrite, Outcome, Refusal};
 use super::lock_delay::LockDelays;
+use super::revisions::Replaced;
 use super::session::{Behavior, Session};
+use super::size::bytes_of_key;
 use super::{Change, Indexes};
 
 mod entry;
@@ -32,6 +34,8 @@ pub(super) struct Tombstone {
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct KvTable {
     pub(super) entries: OrderedEntries,
+    /// Memory of the entries.
+    pub(super) bytes: u64,
     /// The deletion index of each absent key.
     deletion_indexes: OrdMap<Arc<str>, u64>,
     /// Tombstones by index, for reaping. May contain keys that exist again or were deleted again later.
@@ -68,6 +72,7 @@ impl KvTable {
             if let Some(session) = entry.meta().session {
                 self.hold(entry.key(), None, Some(session));
             }
+            self.bytes += bytes_of_key(&entry);
             self.entries.insert(entry);
         }
     }
@@ -334,6 +339,12 @@ impl KvTable {
             modify_index: change.index,
         };
         let entry = KvEntry::new(key, &write.value, meta);
+        self.bytes = self.bytes + bytes_of_key(&entry) - existing.map_or(0, bytes_of_key);
+        change.replaces(|| {
+            existing
+                .cloned()
+                .map_or_else(|| Replaced::NoKey(key.into()), Replaced::Key)
+        });
         change.changed_topics.key(entry.row.clone());
         self.entries.insert(entry);
         self.index = change.index;
@@ -351,6 +362,8 @@ impl KvTable {
             self.entries.remove(&key);
             self.deletion_indexes.insert(key.clone(), change.index);
             self.hold(&key, entry.meta().session, None);
+            self.bytes -= bytes_of_key(&entry);
+            change.replaces(|| Replaced::Key(entry.clone()));
             change.changed_topics.key(entry.row);
             keys.push(key);
         }

@@ -17,6 +17,7 @@ use super::history::HistoryEntry;
 use super::kv::KvEntry;
 use super::mesh_topology::{GraphAnswer, GraphQuery};
 use super::prepared::PreparedQuery;
+use super::revisions::{RevisionAnswer, RevisionQuery};
 use super::session::Session;
 use super::txn::{TxnError, TxnOp, TxnResult};
 use super::virtual_ips::VirtualIp;
@@ -212,6 +213,8 @@ pub enum Query {
     History,
     /// Names of services, as [`Answer::Services`] without tags. Release 0.2.0 does not know it.
     ServiceGroup(ServiceGroup),
+    /// The history of keys and config entries. Release 0.3.0 does not know it.
+    Revisions(Box<RevisionQuery>),
 }
 
 /// Services that the control plane for Envoy lists. Append only.
@@ -453,6 +456,8 @@ pub enum Answer {
     Graph(GraphAnswer),
     /// To [`Query::History`], oldest first.
     History(Vec<Arc<HistoryEntry>>),
+    /// To [`Query::Revisions`].
+    Revisions(Box<RevisionAnswer>),
 }
 
 impl Tables {
@@ -493,6 +498,7 @@ impl Tables {
             Query::CaConfig => self.ca.config_indexes(),
             Query::Acl(query) => self.acl.indexes(query),
             Query::History => self.history.indexes(),
+            Query::Revisions(_) => Indexes::same(kv.index.max(self.entries.index)),
             Query::AddressOwners { .. } => {
                 Indexes::same(catalog.index.nodes.max(catalog.index.services))
             }

@@ -159,6 +159,7 @@ impl Tables {
             acl,
             // It tells of this cluster's servers, which stay.
             history: _,
+            revisions: _,
             // What its servers support does not change either.
             session_checks: _,
             staging: _,
@@ -207,6 +208,9 @@ impl Tables {
         // or closed to everybody.
         if !acl.is_empty() {
             self.acl = acl.moved_to(index);
+        }
+        if self.revisions.is_on() {
+            self.revisions.clear(change);
         }
         *change.changed_topics = ChangedTopics::everything();
     }

@@ -23,6 +23,7 @@ use super::kv::{KvEntry, KvTable, Tombstone};
 use super::lock_delay::{LockDelay, LockDelays};
 use super::prepared::{Prepared, PreparedQuery};
 use super::restore::{StagedPart, Staging};
+use super::revisions::{Revision, RevisionState, Revisions};
 use super::session::{Session, Sessions};
 use super::virtual_ips::{Counters, VirtualIp, VirtualIps};
 use crate::encoding;
@@ -64,6 +65,8 @@ const ACL_TOKEN_NAMES: u8 = 27;
 const HISTORY: u8 = 34;
 const SESSION_CHECKS: u8 = 35;
 const INDEX_OFFSET: u8 = 36;
+const REVISION_STATE: u8 = 37;
+const REVISIONS: u8 = 38;
 
 /// Indexes and the cluster id. One row in its section.
 #[derive(Default, Serialize, Deserialize)]
@@ -123,8 +126,32 @@ pub(super) fn table_name(tag: u8) -> &'static str {
         CA_CONFIG | CA_ROOTS | CA_ROOTS_INDEX => "ca",
         ACL_TOKENS..=ACL_TOKEN_NAMES => super::ACL_TABLE,
         HISTORY => "history",
+        REVISION_STATE | REVISIONS => "revisions",
         _ => "indexes",
     }
+}
+
+/// Consul's name for the rows with a tag, if `json_rows` prints them as they are.
+pub(super) fn type_name(tag: u8) -> Option<&'static str> {
+    Some(match tag {
+        KV => "KVS",
+        TOMBSTONES => "Tombstone",
+        SESSIONS => "Session",
+        AUTOPILOT => "Autopilot",
+        PREPARED => "PreparedQuery",
+        COORDINATES => "CoordinateBatchUpdate",
+        VIRTUAL_IPS => "ServiceVirtualIP",
+        VIRTUAL_FREE => "FreeVirtualIP",
+        CA_CONFIG => "ConnectCAConfig",
+        CA_ROOTS => "ConnectCA",
+        ACL_TOKENS => "ACLToken",
+        ACL_TOKEN_NAMES => "ACLTokenName",
+        ACL_POLICIES => "ACLPolicy",
+        ACL_ROLES => "ACLRole",
+        ACL_METHODS => "ACLAuthMethod",
+        ACL_RULES => "ACLBindingRule",
+        _ => return None,
+    })
 }
 
 /// Passes all rows to `pieces`, in an order that depends on their contents alone.
@@ -142,6 +169,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
         ca,
         acl,
         history,
+        revisions,
         session_checks,
         staging,
         last_index,
@@ -198,6 +226,9 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     pieces.rows(ACL_STATE, (!acl.is_empty()).then_some(parts.state))?;
     let offset = Some(*index_offset).filter(|offset| *offset > 0);
     pieces.rows(INDEX_OFFSET, offset)?;
+    let state = revisions.is_used().then_some(&*revisions.state);
+    pieces.rows(REVISION_STATE, state)?;
+    pieces.rows(REVISIONS, revisions.list.iter())?;
     pieces.rows(HISTORY, history.entries.iter())?;
     pieces.rows(SESSION_CHECKS, session_checks.then_some(true))
 }
@@ -222,6 +253,7 @@ pub(super) fn sizes(tables: &Tables) -> Vec<(&'static str, usize, usize)> {
         ca,
         acl,
         history: _,
+        revisions: _,
         session_checks: _,
         staging: _,
         last_index: _,
@@ -334,6 +366,8 @@ struct Rows {
     acl: acl::Parts,
     acl_state: Vec<acl::State>,
     history: Vec<Arc<HistoryEntry>>,
+    revision_state: Vec<RevisionState>,
+    revisions: Vec<Arc<Revision>>,
     session_checks: Vec<bool>,
     index_offset: Vec<u64>,
 }
@@ -452,6 +486,8 @@ impl Rows {
             ACL_RULES => rows(bytes, complete, &mut self.acl.rules),
             ACL_STATE => rows(bytes, complete, &mut self.acl_state),
             HISTORY => rows(bytes, complete, &mut self.history),
+            REVISION_STATE => rows(bytes, complete, &mut self.revision_state),
+            REVISIONS => rows(bytes, complete, &mut self.revisions),
             SESSION_CHECKS => rows(bytes, complete, &mut self.session_checks),
             INDEX_OFFSET => rows(bytes, complete, &mut self.index_offset),
             tag => Err(DecodeError::Section { tag }),
@@ -510,6 +546,10 @@ impl Rows {
                 ..self.acl
             }),
             history: History::restore(self.history),
+            revisions: Revisions::restore(
+                self.revision_state.pop().unwrap_or_default(),
+                self.revisions,
+            ),
             session_checks: self.session_checks.contains(&true),
             last_index: state.last_index,
             index_offset: self.index_offset.pop().unwrap_or(0),

@@ -16,8 +16,10 @@ mod lookups;
 mod mesh;
 mod model;
 mod restore;
+mod revisions;
 mod session_checks;
 mod sessions;
+mod size;
 mod txn;
 
 /// A store with a clock that advances with the index.

@@ -173,6 +173,7 @@ impl Tables {
             return Outcome::Txn(results);
         }
         *self = before;
+        change.replaced = None;
         Outcome::TxnFailed(errors)
     }
 
@@ -185,6 +186,8 @@ impl Tables {
             changed_topics: &mut ChangedTopics::default(),
             mesh: BTreeSet::new(),
             restored_from: None,
+            replaced: None,
+            writer: None,
         };
         let (results, errors) = run(ops, |op, results| clone.operate(&mut change, op, results));
         if errors.is_empty() {

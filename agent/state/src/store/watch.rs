@@ -64,6 +64,7 @@ impl Topic {
             | Query::Merged(_)
             | Query::NodeInfos { .. }
             | Query::Graph(_)
+            | Query::Revisions(_)
             | Query::IngressHealth { .. } => Topic::Applied,
             Query::KvGet { key } => Topic::Key(key.as_str().into()),
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => {

@@ -129,6 +129,11 @@ impl KvEntry {
         }
     }
 
+    /// Length of key and value in bytes.
+    pub(in crate::store) fn content_len(&self) -> usize {
+        self.row.key_bytes().len() + self.value().len()
+    }
+
     fn long_value(&self) -> Option<&Bytes> {
         self.extra.as_deref()?.long_value.as_ref()
     }

@@ -1,0 +1,211 @@
+//! `agent kv history`, `agent kv undo`, and the same for config entries.
+
+pub(super) mod difference;
+mod undo;
+
+use clap::{Args, Parser};
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use super::api::ApiFlags;
+use super::status::Format;
+use super::{CommandResult, Failure, Io, escape, flags};
+use agent_client::{Client, escape_path, query};
+use difference::Difference;
+
+/// The key or the prefix that a command is about.
+#[derive(Args)]
+struct Keys {
+    /// All keys with the prefix KEY
+    #[arg(long)]
+    recurse: Option<bool>,
+    /// The key, or the prefix
+    key: Vec<String>,
+}
+
+/// The config entries that a command is about.
+#[derive(Args)]
+struct Entries {
+    /// Kind of the entries; intentions are service-intentions [default: all kinds]
+    #[arg(long, default_value = "")]
+    kind: String,
+    /// Name of the entry [default: all of the kind]
+    #[arg(long, default_value = "")]
+    name: String,
+}
+
+/// Rows with a history, as the API names them.
+struct Target {
+    /// `kv` or `config`.
+    table: &'static str,
+    name: String,
+    is_prefix: bool,
+}
+
+trait Selection: Args {
+    /// The command that it belongs to, which is also its table.
+    const TABLE: &'static str;
+
+    /// The name, and whether it is a prefix.
+    fn name(&self) -> Result<(String, bool), Failure>;
+
+    fn target(&self) -> Result<Target, Failure> {
+        let (name, is_prefix) = self.name()?;
+        let table = Self::TABLE;
+        Ok(Target {
+            table,
+            name,
+            is_prefix,
+        })
+    }
+}
+
+impl Selection for Keys {
+    const TABLE: &'static str = "kv";
+
+    fn name(&self) -> Result<(String, bool), Failure> {
+        match (super::kv::one_key(&self.key)?, flags::on(self.recurse)) {
+            ("", false) => Err(Failure::Usage("Error! Missing KEY argument".into())),
+            (key, is_prefix) => Ok((key.to_owned(), is_prefix)),
+        }
+    }
+}
+
+impl Selection for Entries {
+    const TABLE: &'static str = "config";
+
+    fn name(&self) -> Result<(String, bool), Failure> {
+        match (self.kind.as_str(), self.name.as_str()) {
+            ("", "") => Ok((String::new(), true)),
+            ("", _) => Err(Failure::Usage("Must specify the -kind parameter".into())),
+            (kind, name) => {
+                agent_state::entries::check_kind(kind)
+                    .map_err(|error| Failure::Usage(error.to_string()))?;
+                Ok((format!("{kind}/{name}"), name.is_empty()))
+            }
+        }
+    }
+}
+
+impl Target {
+    fn path(&self, endpoint: &str, params: &[(&str, String)]) -> String {
+        let params = params
+            .iter()
+            .map(|(name, value)| (*name, Some(value.as_str())));
+        let params = params.chain(self.is_prefix.then_some(("recurse", None)));
+        let name = escape_path(&self.name);
+        format!("/v1/{endpoint}/{}/{name}{}", self.table, query(params))
+    }
+}
+
+/// Prints the latest changes with time, index, the writer's accessor ID and the difference, also those of deleted keys
+/// and entries. Needs write permission, and history.enabled on the servers.
+#[derive(Parser)]
+struct Flags<S: Selection> {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Datacenter to query [default: the agent's]
+    #[arg(long)]
+    datacenter: Option<String>,
+    /// Number of changes, at most 100
+    #[arg(long, default_value_t = 20)]
+    n: usize,
+    /// Delete the earlier values instead
+    #[arg(long)]
+    purge: Option<bool>,
+    /// Output format; json has the whole values
+    #[arg(long, value_enum, default_value_t = Format::Pretty)]
+    format: Format,
+    #[command(flatten)]
+    selection: S,
+}
+
+/// What one command has changed.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Edit {
+    index: u64,
+    time: Timestamp,
+    #[serde(rename = "AccessorID")]
+    accessor_id: Option<uuid::Uuid>,
+    count: usize,
+    differences: Vec<Difference>,
+}
+
+/// Runs `kv history`.
+pub(super) async fn of_keys(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    run::<Keys>(args, io).await
+}
+
+/// Runs `config history`.
+pub(super) async fn of_entries(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    run::<Entries>(args, io).await
+}
+
+/// Runs `kv undo`.
+pub(super) async fn undo_keys(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    undo::run::<Keys>(args, io).await
+}
+
+/// Runs `config undo`.
+pub(super) async fn undo_entries(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    undo::run::<Entries>(args, io).await
+}
+
+async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags<S> = flags::parse(&format!("{} history", S::TABLE), args)?;
+    let target = flags.selection.target()?;
+    let client: Client = flags
+        .api
+        .client(io)?
+        .in_datacenter(flags.datacenter.as_deref());
+    let path = target.path("history", &[]);
+    if flags::on(flags.purge) {
+        let purged = client.delete_json::<bool>(&path).await;
+        purged.map_err(Failure::because("Error purging the history"))?;
+        writeln!(io.out, "Purged the history of {:?}", target.name)?;
+        return Ok(0);
+    }
+    let failed = "Error reading the history";
+    let mut edits: Vec<serde_json::Value> = client
+        .get_json(&path)
+        .await
+        .map_err(Failure::because(failed))?;
+    edits.truncate(flags.n);
+    let edits = serde_json::Value::from(edits);
+    if matches!(flags.format, Format::Json) {
+        writeln!(io.out, "{edits:#}")?;
+        return Ok(0);
+    }
+    let edits = Vec::<Edit>::deserialize(edits).map_err(Failure::because(failed))?;
+    if edits.is_empty() {
+        let hint = if target.is_prefix || S::TABLE != "kv" {
+            ""
+        } else {
+            " For a prefix, add -recurse."
+        };
+        writeln!(
+            io.out,
+            "The history has no change of \"{}\".{hint}",
+            escape::line(&target.name)
+        )?;
+    }
+    for edit in &edits {
+        let time = edit.time.strftime("%FT%TZ");
+        let writer = edit
+            .accessor_id
+            .map_or_else(String::new, |id| format!(", by {id}"));
+        let before = edit.index - 1;
+        writeln!(
+            io.out,
+            "Index {}, {time}{writer} (undo with -index={before})",
+            edit.index
+        )?;
+        writeln!(
+            io.out,
+            "{}",
+            difference::print(&edit.differences, edit.count)
+        )?;
+    }
+    Ok(0)
+}

@@ -1,0 +1,51 @@
+//! A lock with its session, for a command of which only one instance may work at a time.
+
+use tokio::time::Instant;
+
+use super::{Lock, Renewal, create_session};
+use agent_client::Client;
+
+/// Failed queries in a row after which the lock counts as lost.
+const MONITOR_RETRIES: u32 = 3;
+
+/// A session that may hold a lock. It is renewed until this is dropped.
+pub(in crate::cli) struct Leadership {
+    lock: Lock,
+    renewal: Renewal,
+}
+
+impl Leadership {
+    /// Creates the session.
+    pub(in crate::cli) async fn new(client: &Client, key: &str) -> Result<Self, String> {
+        let created = Instant::now();
+        let session = create_session(client, &format!("Lock at '{key}'")).await;
+        let session = session.map_err(|error| format!("cannot create a session: {error}"))?;
+        Ok(Self {
+            renewal: Renewal::start(client.clone(), &session, created),
+            lock: Lock {
+                client: client.clone(),
+                key: key.to_owned(),
+                session,
+            },
+        })
+    }
+
+    /// Waits until it holds the lock.
+    pub(in crate::cli) async fn acquire(&self) -> Result<(), String> {
+        let acquired = self.lock.acquire().await;
+        acquired.map_err(|error| format!("cannot acquire the lock: {error}"))
+    }
+
+    /// Waits until it has lost the lock, and returns the reason.
+    pub(in crate::cli) async fn lost(&self) -> String {
+        tokio::select! {
+            why = self.lock.lost(MONITOR_RETRIES) => why,
+            () = self.renewal.lapsed() => "the session could not be renewed".to_owned(),
+        }
+    }
+
+    /// Releases the lock, and destroys the session.
+    pub(in crate::cli) async fn release(&self) {
+        self.lock.release().await;
+    }
+}

@@ -1,0 +1,227 @@
+//! `agent snapshot agent`: saves snapshots at an interval. Of several, the one that holds a lock does.
+
+mod settings;
+mod storage;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use crate::cli::child_process::StopSignals;
+use crate::cli::lock::Leadership;
+use crate::cli::{CommandResult, Failure, Io};
+use agent_client::archive::ARCHIVE_BYTES_MAX;
+use agent_client::{Client, Error, escape_path, query};
+use agent_types::duration::print;
+use settings::Settings;
+use storage::Storage;
+
+/// Longest time for the download of a snapshot, and for other requests.
+const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(600);
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Longest time for the release of the lock and the deregistration, when the process stops.
+const STOP_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The TTL of the check that says that this process runs. It is renewed three times as often.
+const ALIVE_TTL: Duration = Duration::from_secs(30);
+
+/// Longest pause after a failure. It also lets another process take the lock.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// A running snapshot agent.
+struct SnapshotAgent {
+    settings: Settings,
+    client: Client,
+    /// The ID of its service. Several may use one agent, but then they differ in where they save.
+    id: String,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let settings = Settings::read(args, io)?;
+    let client = settings.api.client(io)?.with_timeout(REQUEST_TIME_MAX);
+    let mut storage =
+        Storage::new(&settings, io).map_err(Failure::because("Error opening the storage"))?;
+    let host = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned();
+    let place = super::sha256(format!("{host} {}", storage.place()).as_bytes());
+    let agent = SnapshotAgent {
+        id: format!("{}:{}", settings.service, &place[..8]),
+        settings,
+        client,
+    };
+    if agent.settings.interval.0.is_zero() {
+        let said = agent
+            .save(&mut storage)
+            .await
+            .map_err(Failure::because("Error saving snapshot"))?;
+        writeln!(io.out, "{said}")?;
+        return Ok(0);
+    }
+    let mut signals = StopSignals::listen().map_err(Failure::because("Cannot handle signals"))?;
+    let mut leadership = None;
+    tokio::select! {
+        _ = signals.next() => {}
+        () = agent.stay_registered() => {}
+        () = agent.campaign(&mut leadership, &mut storage, io) => {}
+    }
+    let stop = async {
+        if let Some(leadership) = leadership {
+            leadership.release().await;
+        }
+        let path = format!("/v1/agent/service/deregister/{}", escape_path(&agent.id));
+        agent.put(&path, None).await
+    };
+    // The session and the checks expire by themselves.
+    let _ = timeout(STOP_TIME_MAX, stop).await;
+    Ok(0)
+}
+
+impl SnapshotAgent {
+    /// Takes the lock again and again, and saves snapshots while it holds it. Never returns.
+    async fn campaign(
+        &self,
+        held: &mut Option<Leadership>,
+        storage: &mut Storage,
+        io: &mut Io<'_>,
+    ) {
+        let client = self.client.in_datacenter(self.settings.server.datacenter());
+        loop {
+            let lead = async {
+                self.register()
+                    .await
+                    .map_err(|error| format!("cannot register the service: {error}"))?;
+                let leadership =
+                    held.insert(Leadership::new(&client, &self.settings.lock_key).await?);
+                log(io, "Waiting for the lock");
+                leadership.acquire().await?;
+                log(io, "Acquired the lock");
+                tokio::select! {
+                    why = leadership.lost() => {
+                        // Its successor reports from now on.
+                        let _ = self.put(&format!("/v1/agent/check/deregister/{}", self.check("saving")), None).await;
+                        Err::<(), _>(format!("lost the lock: {why}"))
+                    }
+                    failures = self.save_at_interval(storage, io) => Err(format!("gave up the lock after {failures} failures")),
+                }
+            };
+            if let Err(why) = lead.await {
+                log(io, &format!("Error: {why}"));
+            }
+            if let Some(leadership) = held {
+                leadership.release().await;
+            }
+            *held = None;
+            sleep(self.settings.interval.0.min(RETRY_PAUSE)).await;
+        }
+    }
+
+    /// Returns the number of failures in a row, when that is the limit.
+    async fn save_at_interval(&self, storage: &mut Storage, io: &mut Io<'_>) -> u32 {
+        let (interval, mut failures) = (self.settings.interval.0, 0);
+        loop {
+            let result = self.save(storage).await;
+            failures = if result.is_ok() { 0 } else { failures + 1 };
+            let (status, output) = match result {
+                Ok(said) => ("passing", said),
+                Err(why) => ("critical", format!("Error saving snapshot: {why}")),
+            };
+            log(io, &output);
+            if let Err(error) = self.report(status, &output).await {
+                log(io, &format!("Error updating the check: {error}"));
+            }
+            if failures >= self.settings.max_failures {
+                return failures;
+            }
+            sleep(if failures > 0 {
+                interval.min(RETRY_PAUSE)
+            } else {
+                interval
+            })
+            .await;
+        }
+    }
+
+    async fn save(&self, storage: &mut Storage) -> Result<String, String> {
+        let client = self
+            .client
+            .with_timeout(DOWNLOAD_TIME_MAX)
+            .with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+        let path = format!("/v1/snapshot{}", query(self.settings.server.params()));
+        let response = client
+            .get(&path)
+            .await
+            .and_then(agent_client::Response::success);
+        storage
+            .save(response.map_err(|error| error.to_string())?.body)
+            .await
+    }
+
+    /// Keeps the check passing that says that this process runs. Never returns. Errors show as a critical check.
+    async fn stay_registered(&self) {
+        loop {
+            sleep(ALIVE_TTL / 3).await;
+            if self
+                .put(
+                    &format!("/v1/agent/check/pass/{}", self.check("alive")),
+                    None,
+                )
+                .await
+                .is_err()
+            {
+                // The agent may have lost its data.
+                let _ = self.register().await;
+            }
+        }
+    }
+
+    async fn register(&self) -> Result<(), Error> {
+        let mut alive = json!({
+            "CheckID": format!("{}:alive", self.id),
+            "Name": "Consul Snapshot Agent Alive",
+            "TTL": print(ALIVE_TTL),
+            "Status": "passing",
+        });
+        if !self.settings.deregister_after.0.is_zero() {
+            alive["DeregisterCriticalServiceAfter"] =
+                json!(print(self.settings.deregister_after.0));
+        }
+        let service = json!({"ID": self.id, "Name": self.settings.service, "Check": alive});
+        self.put("/v1/agent/service/register", Some(service)).await
+    }
+
+    /// Sets the check of the holder of the lock.
+    async fn report(&self, status: &str, output: &str) -> Result<(), Error> {
+        let check = json!({
+            "ID": format!("{}:saving", self.id),
+            "ServiceID": self.id,
+            "Name": "Consul Snapshot Agent Saving Snapshots",
+            "TTL": print(self.settings.interval.0.saturating_mul(2).saturating_add(DOWNLOAD_TIME_MAX)),
+            "Status": status,
+        });
+        self.put("/v1/agent/check/register", Some(check)).await?;
+        let path = format!("/v1/agent/check/update/{}", self.check("saving"));
+        self.put(&path, Some(json!({"Status": status, "Output": output})))
+            .await
+    }
+
+    /// The ID of a check, for a path.
+    fn check(&self, name: &str) -> String {
+        escape_path(&format!("{}:{name}", self.id))
+    }
+
+    async fn put(&self, path: &str, body: Option<serde_json::Value>) -> Result<(), Error> {
+        let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
+        self.client.put(path, body).await?.success().map(drop)
+    }
+}
+
+fn log(io: &mut Io<'_>, text: &str) {
+    io.warn(format!("{} {text}", Timestamp::now().strftime("%FT%TZ")));
+}

@@ -1,0 +1,98 @@
+//! `agent snapshot restore -prefix`: takes the keys with a prefix from a snapshot, and changes nothing else.
+
+use std::collections::BTreeMap;
+
+use crate::cli::history::difference::{self, Difference, Version};
+use crate::cli::{CommandResult, Failure, Io, escape};
+use agent_client::Client;
+use agent_client::archive::ARCHIVE_BYTES_MAX;
+use agent_state::{KvEntry, Store};
+
+/// Shows the difference, and writes it if `is_confirmed` or the user agrees.
+pub(super) async fn restore(
+    client: &Client,
+    saved: &Store,
+    prefix: &str,
+    is_confirmed: bool,
+    io: &mut Io<'_>,
+) -> CommandResult {
+    let client = &client.with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+    let (differences, locked) = compare(client, saved, prefix).await?;
+    let count = differences.len();
+    write!(io.out, "{}", difference::print(&differences, count))?;
+    if !locked.is_empty() {
+        writeln!(
+            io.out,
+            "These stay, because a session holds them: {}",
+            escape::line(&locked.join(", "))
+        )?;
+    }
+    if count == 0 {
+        writeln!(
+            io.out,
+            "No key with the prefix {prefix:?} differs from the snapshot."
+        )?;
+        return Ok(0);
+    }
+    if !is_confirmed {
+        if !difference::confirm("-yes", io)? {
+            return Ok(difference::UNCONFIRMED);
+        }
+        if compare(client, saved, prefix).await?.0 != differences {
+            let text = "Nothing was written, because somebody has written meanwhile: look at the difference again";
+            return Err(Failure::Message(text.into()));
+        }
+    }
+    difference::write(client, differences).await?;
+    writeln!(io.out, "Restored {count} keys from the snapshot")?;
+    Ok(0)
+}
+
+/// The differences from the current keys to the saved ones, and the keys that differ but are locked.
+async fn compare(
+    client: &Client,
+    saved: &Store,
+    prefix: &str,
+) -> Result<(Vec<Difference>, Vec<String>), Failure> {
+    let failed = "Error reading the current keys";
+    let path = format!(
+        "/v1/kv/{}?recurse&consistent",
+        agent_client::escape_path(prefix)
+    );
+    let response = client.get(&path).await.map_err(Failure::because(failed))?;
+    let current: Vec<KvEntry> = match response.status == hyper::StatusCode::NOT_FOUND {
+        true => Vec::new(),
+        false => {
+            let body = response.success().map_err(Failure::because(failed))?.body;
+            serde_json::from_slice(&body).map_err(Failure::because(failed))?
+        }
+    };
+    let mut pairs: BTreeMap<String, [Option<KvEntry>; 2]> = BTreeMap::new();
+    let saved = saved
+        .kv_entries()
+        .filter(|entry| entry.key().starts_with(prefix));
+    for (side, entry) in current
+        .into_iter()
+        .map(|one| (0, one))
+        .chain(saved.map(|one| (1, one)))
+    {
+        let pair = pairs.entry(entry.key().to_owned()).or_default();
+        pair[side] = Some(entry);
+    }
+    let (mut differences, mut locked) = (Vec::new(), Vec::new());
+    for (name, pair) in pairs {
+        match pair {
+            [Some(a), Some(b)] if a.value() == b.value() && a.meta().flags == b.meta().flags => {}
+            [Some(current), _] if current.meta().session.is_some() => locked.push(name),
+            pair => {
+                let [before, after] = pair.map(|one| one.map(Version::Key));
+                differences.push(Difference {
+                    name,
+                    before,
+                    after,
+                });
+            }
+        }
+    }
+    Ok((differences, locked))
+}

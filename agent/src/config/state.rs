@@ -1,0 +1,82 @@
+//! The quota of the state, and the history of keys and config entries.
+
+use std::time::Duration;
+
+use super::Error;
+use super::build::invalid;
+use super::layer::Layer;
+use agent_state::RevisionSettings;
+use agent_types::size;
+
+const HISTORY_AGE: Duration = Duration::from_secs(24 * 60 * 60);
+const HISTORY_BYTES: u64 = 64 << 20;
+
+/// Smallest quota and history. A lower number probably lacks its unit.
+const BYTES_MIN: u64 = 1 << 20;
+
+/// Most excluded prefixes. Each write is compared with all of them.
+const EXCLUDED_MAX: usize = 64;
+
+/// What limits the state. The settings of the leader apply.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StateLimits {
+    /// Key `limits.state_quota`. Without it, a cluster formed by 0.4.0 or later has `Auto`, and an older one `Warn`.
+    pub quota: Option<Quota>,
+    /// Block `history`; `None` unless it is enabled, which is the default with `-dev`.
+    pub history: Option<RevisionSettings>,
+}
+
+/// The size of the state at which writes that make it grow are refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Quota {
+    /// It follows from the memory of the smallest server.
+    Auto,
+    /// As `Auto`, but only with warnings.
+    Warn,
+    /// This number of bytes.
+    Bytes(u64),
+}
+
+pub(super) fn check(layer: &Layer, dev: bool) -> Result<StateLimits, Error> {
+    let quota = match layer.limits.state_quota.as_deref() {
+        None | Some("") => None,
+        Some("auto") => Some(Quota::Auto),
+        Some("warn") => Some(Quota::Warn),
+        Some(text) => {
+            let others = r#""auto", "warn" or "#;
+            Some(Quota::Bytes(bytes("limits.state_quota", others, text)?))
+        }
+    };
+    let history = &layer.history;
+    let max_size = history.max_size.as_deref();
+    let max_bytes = max_size.map(|text| bytes("history.max_size", "", text));
+    let prefixes = history.exclude_prefixes.iter();
+    let settings = RevisionSettings {
+        max_age: history.max_age.map_or(HISTORY_AGE, |age| age.0),
+        max_bytes: max_bytes.transpose()?.unwrap_or(HISTORY_BYTES),
+        // Commands accept a key with a slash in front, and write it without.
+        excluded: prefixes
+            .flat_map(|one| [one, one.trim_start_matches('/')])
+            .map(str::to_owned)
+            .collect(),
+    };
+    if settings.max_age < Duration::from_secs(1) {
+        return invalid("history.max_age must be at least 1s");
+    }
+    if history.exclude_prefixes.len() > EXCLUDED_MAX {
+        return invalid(format!(
+            "history.exclude_prefixes can have at most {EXCLUDED_MAX} prefixes: use shorter ones"
+        ));
+    }
+    let history = history.enabled.unwrap_or(dev).then_some(settings);
+    Ok(StateLimits { quota, history })
+}
+
+fn bytes(key: &str, others: &str, text: &str) -> Result<u64, Error> {
+    match size::parse(text).filter(|bytes| *bytes >= BYTES_MIN) {
+        Some(bytes) => Ok(bytes),
+        None => invalid(format!(
+            "{key} cannot be {text:?}. Must be {others}a whole size of at least 1MiB, such as \"512MiB\""
+        )),
+    }
+}

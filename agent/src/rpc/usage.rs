@@ -1,0 +1,183 @@
+//! Who uses the cluster, and what fills its state: as agents exchange it, and as the API shows it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use agent_state::StatePart;
+use agent_types::size;
+
+/// The share of the quota in percent from which there are warnings.
+const NEAR_PERCENT: u64 = 75;
+
+/// The size of the state, and its quota. Sizes are estimates of memory.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct StateUsage {
+    /// The sum of `tables`.
+    pub bytes: u64,
+    /// `None` if none is set, and no server knows its memory.
+    pub quota_bytes: Option<u64>,
+    /// Whether writes are refused above it.
+    pub is_enforced: bool,
+    /// The memory that each server may use, by node name.
+    pub server_memory: BTreeMap<String, u64>,
+    /// Bytes by table.
+    pub tables: BTreeMap<String, u64>,
+    /// The largest prefixes of keys that the token may read.
+    pub prefixes: Vec<StatePart>,
+    /// The same for services.
+    pub services: Vec<StatePart>,
+    /// The time to which [`StatePart::added_bytes`] refers.
+    pub added_within_seconds: u64,
+}
+
+/// What the leader needs to know of each server.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerLimits {
+    /// The memory that it may use, if it knows.
+    pub memory_bytes: Option<u64>,
+    /// Whether its configuration enables the history.
+    pub has_history: bool,
+}
+
+/// The requests of about the last minute. Each list has its busiest rows, the busiest first.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct TrafficReport {
+    /// The time that it covers.
+    pub seconds: u64,
+    /// By accessor ID. Empty without ACLs.
+    pub tokens: Vec<TrafficRow>,
+    /// By IP address.
+    pub addresses: Vec<TrafficRow>,
+    /// By HTTP route, RPC or DNS.
+    pub routes: Vec<TrafficRow>,
+    /// By prefix of keys.
+    pub keys: Vec<TrafficRow>,
+    /// By service.
+    pub services: Vec<TrafficRow>,
+    /// Servers whose requests are missing.
+    pub silent_servers: Vec<String>,
+}
+
+/// The requests that have something in common.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct TrafficRow {
+    /// What they have in common. In parentheses if it cannot be shown.
+    pub name: String,
+    /// The description of a token, or the node with an address.
+    pub description: String,
+    /// Their numbers.
+    pub counts: TrafficCounts,
+}
+
+/// Numbers about requests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct TrafficCounts {
+    /// Requests that have ended.
+    pub requests: u64,
+    /// Those among them that were writes.
+    pub writes: u64,
+    /// Those that a limit for their token or address has refused.
+    pub refused: u64,
+    /// Bytes of their bodies and responses.
+    pub bytes: u64,
+    /// Time until their responses were sent, without that of blocking queries.
+    pub microseconds: u64,
+    /// Blocking queries that wait now.
+    pub waiting: u64,
+}
+
+impl StateUsage {
+    /// Whether the state has reached its quota.
+    pub fn is_full(&self) -> bool {
+        self.quota_bytes.is_some_and(|quota| self.bytes >= quota)
+    }
+
+    /// Whether it is large enough for a warning.
+    pub fn is_near_quota(&self) -> bool {
+        let near = |quota: u64| quota / 100 * NEAR_PERCENT;
+        self.quota_bytes
+            .is_some_and(|quota| self.bytes >= near(quota))
+    }
+
+    /// Says how large the state and its largest known part are, in two sentences.
+    pub fn summary(&self) -> String {
+        let quota = size::print(self.quota_bytes.unwrap_or(0));
+        let prefixes = self.prefixes.iter().map(|one| (one, "the prefix", "keys"));
+        let services = self
+            .services
+            .iter()
+            .map(|one| (one, "the service", "instances"));
+        let table = self.tables.iter().max_by_key(|(_, bytes)| **bytes);
+        let (table, table_bytes) = table.map_or(("", 0), |(name, bytes)| (name, *bytes));
+        let part = prefixes.chain(services).max_by_key(|(one, ..)| one.bytes);
+        let largest = match part.filter(|(one, ..)| one.bytes >= table_bytes / 10) {
+            Some((part, kind, rows)) => format!(
+                "{kind} {:?}, with {} in {} {rows}, of which {} were added in the last {} s",
+                part.name,
+                size::print(part.bytes),
+                part.count,
+                size::print(part.added_bytes),
+                self.added_within_seconds
+            ),
+            None => format!("the table {table}, with {}", size::print(table_bytes)),
+        };
+        let bytes = size::print(self.bytes);
+        format!("The state has {bytes}, and its quota is {quota}. Its largest part is {largest}.")
+    }
+}
+
+impl TrafficCounts {
+    /// Adds other counts.
+    pub fn add(&mut self, other: &Self) {
+        self.requests += other.requests;
+        self.writes += other.writes;
+        self.refused += other.refused;
+        self.bytes += other.bytes;
+        self.microseconds += other.microseconds;
+        self.waiting += other.waiting;
+    }
+
+    /// Orders rows by all numbers at once, so that few large or slow requests count, too.
+    pub fn weight(&self) -> u64 {
+        self.requests + self.bytes / 4096 + self.microseconds / 10_000 + self.waiting
+    }
+}
+
+impl TrafficReport {
+    /// Most rows of each list.
+    const ROWS_MAX: usize = 100;
+
+    /// All lists, in the order of the fields.
+    pub fn lists_mut(&mut self) -> [&mut Vec<TrafficRow>; 5] {
+        let Self {
+            tokens,
+            addresses,
+            routes,
+            keys,
+            services,
+            ..
+        } = self;
+        [tokens, addresses, routes, keys, services]
+    }
+
+    /// Sums up the rows with the same name, and keeps the busiest.
+    pub fn condense(&mut self) {
+        for list in self.lists_mut() {
+            list.sort_by(|a, b| a.name.cmp(&b.name));
+            list.dedup_by(|later, kept| {
+                let is_same = later.name == kept.name;
+                if is_same {
+                    kept.counts.add(&later.counts);
+                }
+                is_same
+            });
+            list.sort_by_key(|row| std::cmp::Reverse(row.counts.weight()));
+            list.truncate(Self::ROWS_MAX);
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The history of keys and config entries, and undo.
+
+use super::*;
+
+fn with_history(max_bytes: u64) -> Fixture {
+    let mut f = Fixture::new();
+    f.configure(max_bytes, &["secret/"]);
+    f
+}
+
+fn below(prefix: &str) -> Scope {
+    Scope {
+        table: RevisedTable::Keys,
+        name: prefix.to_owned(),
+        is_prefix: true,
+    }
+}
+
+impl Fixture {
+    fn configure(&mut self, max_bytes: u64, excluded: &[&str]) {
+        self.revise(RevisionCommand::Configure(Some(RevisionSettings {
+            max_age: Duration::from_secs(60),
+            max_bytes,
+            excluded: excluded.iter().map(|one| (*one).to_owned()).collect(),
+        })));
+    }
+
+    fn revise(&mut self, step: RevisionCommand) -> Outcome {
+        self.apply(Command::Revisions(Box::new(step)))
+    }
+
+    fn revisions(&self, query: RevisionQuery) -> RevisionAnswer {
+        match self.store.query(&Query::Revisions(Box::new(query))) {
+            Answer::Revisions(answer) => *answer,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn edits(&self, prefix: &str) -> Vec<Edit> {
+        match self.revisions(RevisionQuery::Edits(below(prefix))) {
+            RevisionAnswer::Edits(edits) => edits,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn plan(&self, prefix: &str, to: UndoTarget) -> UndoPlan {
+        match self.revisions(RevisionQuery::Undo(below(prefix), to)) {
+            RevisionAnswer::Undo(plan) => plan,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn undo(&mut self, prefix: &str, plan: &UndoPlan) -> bool {
+        let undo = Undo {
+            scope: below(prefix),
+            index: plan.index,
+            read_at: plan.read_at,
+            count: plan.count,
+        };
+        self.revise(RevisionCommand::Undo(undo)) == Outcome::Bool(true)
+    }
+
+    fn values(&self) -> BTreeMap<String, Vec<u8>> {
+        let entries = self.store.kv_entries();
+        entries
+            .map(|one| (one.key().to_owned(), one.value().to_vec()))
+            .collect()
+    }
+}
+
+#[test]
+fn a_delete_keeps_nothing_unless_the_history_is_on() {
+    let mut f = Fixture::new();
+    f.set("a", "old value");
+    f.kv("a", KvOp::Delete);
+    assert_eq!(
+        f.revisions(RevisionQuery::Edits(below(""))),
+        RevisionAnswer::Off
+    );
+    assert!(!f.store.has_used_revisions());
+
+    let has_value = |bytes: Vec<u8>| bytes.windows(9).any(|part| part == b"old value");
+    f.configure(1 << 20, &["secret/"]);
+    for (key, is_kept) in [("secret/a", false), ("a", true)] {
+        f.set(key, "old value");
+        f.kv(key, KvOp::Delete);
+        assert_eq!(has_value(f.store.encode()), is_kept, "{key}");
+    }
+    assert!(!has_value(f.store.without_history().encode()));
+    for step in [
+        RevisionCommand::Purge(below("a")),
+        RevisionCommand::Configure(None),
+        RevisionCommand::Expire(f.store.expired_revisions(u64::MAX).unwrap()),
+    ] {
+        let mut copy = Fixture {
+            store: f.store.clone(),
+        };
+        copy.revise(step.clone());
+        assert!(!has_value(copy.store.encode()), "{step:?}");
+    }
+    f.configure(1 << 20, &["a"]);
+    assert!(!has_value(f.store.encode()));
+}
+
+#[test]
+fn edits_show_values_and_writer_and_no_failed_transaction() {
+    let mut f = with_history(1 << 20);
+    let created = f.set("a", "1");
+    let set = |value| KvCommand {
+        key: "a".into(),
+        op: KvOp::Set(write(value)),
+    };
+    let stamped = Stamped {
+        unix_ms: 5,
+        command: Command::Kv(set("2")),
+    };
+    let writer = Some(Uuid::from_u128(7));
+    let attributed = Stamped::attribute(stamped.encode(), writer, 9);
+    f.apply(Stamped::decode(&attributed).unwrap().command);
+    let failing = KvCommand {
+        key: "a".into(),
+        op: KvOp::DeleteCas { index: 1 },
+    };
+    f.apply(Command::Txn(vec![TxnOp::Kv(set("3")), TxnOp::Kv(failing)]));
+    f.kv("a", KvOp::Delete);
+
+    let value = |row: &Option<RowVersion>| match row {
+        Some(RowVersion::Key(key)) => String::from_utf8(key.value().to_vec()).unwrap(),
+        _ => "none".to_owned(),
+    };
+    let told = f.edits("").into_iter().map(|edit| {
+        let one = &edit.differences[0];
+        let change = format!("{} {}", value(&one.before), value(&one.after));
+        (edit.index - created, edit.writer, change)
+    });
+    let wanted = [(3, None, "2 none"), (1, writer, "1 2"), (0, None, "none 1")];
+    let wanted = wanted.map(|(index, writer, change)| (index, writer, change.to_owned()));
+    assert_eq!(told.collect::<Vec<_>>(), wanted);
+}
+
+#[test]
+fn an_attribution_of_an_attribution_does_not_decode() {
+    let once = |command| Command::Attributed {
+        writer: None,
+        command: Box::new(command),
+    };
+    let command = once(once(Command::Noop));
+    let unix_ms = 1;
+    assert!(Stamped::decode(&Stamped { unix_ms, command }.encode()).is_err());
+}
+
+#[test]
+fn an_undo_is_refused_after_a_write_to_one_of_its_keys_and_leaves_locks_alone() {
+    let mut f = with_history(1 << 20);
+    f.node("n");
+    let session = f.session("n", Behavior::Release);
+    let before = f.set("app/a", "1");
+    f.kv("app", KvOp::DeleteTree);
+    let lock = |value| KvOp::Lock {
+        write: write(value),
+        session,
+    };
+    f.kv("app/lock", lock("x"));
+    let plan = f.plan("app", UndoTarget::Time(before * 1000));
+    assert_eq!(
+        (plan.count, &plan.locked[..]),
+        (1, &["app/lock".into()][..])
+    );
+    f.set("app/a", "somebody's");
+    assert!(!f.undo("app", &plan));
+
+    let plan = f.plan("app", UndoTarget::Index(before));
+    f.kv("app/lock", lock("y"));
+    assert!(f.undo("app", &plan));
+    assert_eq!(f.get("app/a").unwrap().value(), b"1");
+    assert_eq!(f.get("app/lock").unwrap().meta().session, Some(session));
+    assert!(f.undo("app/a", &f.plan("app/a", UndoTarget::Previous)));
+    assert_eq!(f.get("app/a").unwrap().value(), b"somebody's");
+}
+
+#[test]
+fn a_busy_key_does_not_push_out_a_deleted_folder() {
+    let mut f = with_history(10_000);
+    f.set("app/db/a", "1");
+    f.kv("app/", KvOp::DeleteTree);
+    for number in 0..300 {
+        f.set("busy", &number.to_string());
+        assert!(f.store.counted_bytes()[2].1 <= 10_000);
+    }
+    assert_eq!(
+        f.revisions(RevisionQuery::Deleted(below(""))),
+        RevisionAnswer::Deleted(vec!["app/".into()])
+    );
+    assert!(f.undo("app/", &f.plan("app/", UndoTarget::Previous)));
+    assert!(f.get("app/db/a").is_some());
+}
+
+#[test]
+fn a_delete_of_100000_keys_is_undone_within_the_default_size() {
+    let mut f = Fixture::new();
+    let apply = |f: &mut Fixture, command| {
+        let index = f.store.last_index() + 1;
+        let unix_ms = 0;
+        f.store.apply(index, &Stamped { unix_ms, command })
+    };
+    f.configure(64 << 20, &[]);
+    let kv = |key: String, op| Command::Kv(KvCommand { key, op });
+    let value = write(&"v".repeat(100));
+    for number in 0..100_000 {
+        let key = format!("application/settings/{number}");
+        apply(&mut f, kv(key, KvOp::Set(value.clone())));
+    }
+    apply(&mut f, kv("app".into(), KvOp::DeleteTree));
+    let plan = f.plan("app", UndoTarget::Previous);
+    assert_eq!((plan.count, plan.differences.len()), (100_000, 1000));
+    let undo = RevisionCommand::Undo(Undo {
+        scope: below("app"),
+        index: plan.index,
+        read_at: plan.read_at,
+        count: plan.count,
+    });
+    apply(&mut f, Command::Revisions(Box::new(undo)));
+    assert_eq!(f.store.counts().kv_entries, 100_000);
+}
+
+proptest::proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(48))]
+
+    /// Whatever was dropped or purged, a key gets its value of that index or stays. With a whole history, all get it.
+    #[test]
+    fn an_undo_writes_only_what_was_there(
+        steps in proptest::collection::vec((0..12_u8, 0..4_u8), 1..120),
+        max_bytes in proptest::sample::select(vec![2000, 12_000, 1 << 20]),
+        back_to in 0..120_usize,
+    ) {
+        let mut f = with_history(max_bytes);
+        let (mut states, mut is_whole) = (Vec::new(), max_bytes == 1 << 20);
+        for (number, (verb, key)) in steps.into_iter().enumerate() {
+            states.push((f.store.last_index(), f.values()));
+            let key = ["a", "a", "ab", "c"][usize::from(key)];
+            match verb {
+                0 if number % 5 == 0 => {
+                    is_whole = false;
+                    f.revise(RevisionCommand::Purge(below(key)))
+                }
+                0..=2 => f.kv(key, KvOp::Delete),
+                3 => f.kv(key, KvOp::DeleteTree),
+                _ => f.kv(key, KvOp::Set(write(&number.to_string()))),
+            };
+        }
+        let ((index, then), now) = (&states[back_to % states.len()], f.values());
+        assert!(f.undo("a", &f.plan("a", UndoTarget::Index(*index))));
+        let after = f.values();
+        assert_eq!(after.get("c"), now.get("c"));
+        for key in ["a", "ab"] {
+            let stays = !is_whole && after.get(key) == now.get(key);
+            assert!(after.get(key) == then.get(key) || stays, "{key}");
+        }
+    }
+}
