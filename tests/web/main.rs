@@ -110,7 +110,7 @@ fn sources_are_formatted_and_typed() {
 fn pages_work() {
     let mut cluster = Cluster::new();
     for name in SERVERS {
-        cluster[name].set_common_flags(&["-ui"]);
+        cluster[name].set_common_flags(&["-ui", "-hcl=history { enabled = true }"]);
     }
     cluster.form();
     browse(&cluster, &SERVERS, &files(None));

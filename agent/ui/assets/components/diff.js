@@ -1,4 +1,4 @@
-/** A unified diff from the stored version to the user's. */
+/** A unified diff from one version of a text to another. */
 
 import { diffLines } from "../lib/diff.js";
 import { plural } from "../lib/format.js";
@@ -11,11 +11,20 @@ const CONTEXT = 3;
 const ROWS_MAX = 2_000;
 
 /** The last result is kept: the page is rendered more often than the texts change. */
-export const diff = memo((/** @type {string} */ stored, /** @type {string} */ mine) => [
-  h("p", { class: "legend" }, h("span", { class: "removed" }, "− stored"), h("span", { class: "added" }, "+ yours")),
-  // It scrolls, so the keyboard must reach it.
-  h("pre", { class: "diff", tabindex: "0", role: "group", "aria-label": "Differences" }, rows(stored, mine)),
-]);
+const labelled = (/** @type {string} */ old, /** @type {string} */ current) =>
+  memo((/** @type {string} */ stored, /** @type {string} */ mine) => [
+    h(
+      "p",
+      { class: "legend" },
+      h("span", { class: "removed" }, `− ${old}`),
+      h("span", { class: "added" }, `+ ${current}`),
+    ),
+    // It scrolls, so the keyboard must reach it.
+    h("pre", { class: "diff", tabindex: "0", role: "group", "aria-label": "Differences" }, rows(stored, mine)),
+  ]);
+
+export const diff = labelled("stored", "yours");
+export const changes = labelled("before", "after");
 
 /**
  * @param {string} stored

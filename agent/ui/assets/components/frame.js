@@ -18,6 +18,7 @@ const PAGES = [
   ["Proxies", ["proxies"]],
   ["Config entries", ["config"]],
   ["Prepared queries", ["queries"]],
+  ["Traffic", ["traffic"]],
   ["Tokens", ["acls", "tokens"], true],
   ["Policies", ["acls", "policies"], true],
   ["Roles", ["acls", "roles"], true],

@@ -29,6 +29,7 @@ const ROUTES = [
   { pattern: ["config", "create"], load: () => import("../pages/config-entry.js") },
   { pattern: ["config", ":kind", ":name"], load: () => import("../pages/config-entry.js") },
   { pattern: ["queries", "*id"], load: () => import("../pages/queries.js") },
+  { pattern: ["traffic"], load: () => import("../pages/traffic.js") },
   { pattern: ["sessions"], load: () => import("../pages/sessions.js") },
   { pattern: ["acls"], load: () => import("../pages/tokens.js") },
   { pattern: ["acls", "tokens"], load: () => import("../pages/tokens.js") },

@@ -2,6 +2,7 @@
 
 import { Draft, followed, GONE } from "../../components/draft.js";
 import { editor } from "../../components/editor.js";
+import { history } from "../../components/history.js";
 import { button, heading, loaded, notice } from "../../components/parts.js";
 import { Question } from "../../components/question.js";
 import { ServiceNames } from "../../components/service-names.js";
@@ -27,6 +28,7 @@ export function oneEntry(context, kind, name) {
   const url = path`/v1/config/${kind}/${name}`;
   const draft = new Draft("entry", context.update, { asJson: !FORMS.get(kind) });
   const question = new Question(context);
+  const versions = history(context, question, "config", `${kind}/${name}`);
   const services = new ServiceNames(context);
   const mayWrite = context.right(known?.right ?? "operator", "write", name);
   /** @type {import("../../lib/live.js").Live<Entry>} */
@@ -95,6 +97,7 @@ export function oneEntry(context, kind, name) {
           : entry.error?.status === 404
             ? missing(context, kind, name, mayWrite.allowed)
             : loaded(entry, view),
+        versions(),
         question.view(),
       ];
     },

@@ -1,6 +1,7 @@
 /** The keys and folders in a folder. */
 
 import { isPartial } from "../../components/hidden.js";
+import { deletedKeys } from "../../components/history.js";
 import { icon } from "../../components/icons.js";
 import { button, failure, field, heading, notice } from "../../components/parts.js";
 import { Question } from "../../components/question.js";
@@ -34,6 +35,7 @@ export function folder(context, folder) {
   const write = context.right("key", "write", folder);
   const state = new TableState(context.update);
   const question = new Question(context);
+  const deleted = deletedKeys(context, question, folder);
   const sorted = memo(foldersFirst);
   const found = memo(search);
   const title = folder === "" ? "Key/Value" : lastPart(folder);
@@ -124,6 +126,7 @@ export function folder(context, folder) {
         actions: actions(),
       }),
       view(),
+      deleted(),
       question.view(),
     ],
   };

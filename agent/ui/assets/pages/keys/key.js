@@ -1,5 +1,6 @@
 /** One key: its value, who has locked it, and what others do to it while the page is open. */
 
+import { history } from "../../components/history.js";
 import { button, facts, failure, heading, notice } from "../../components/parts.js";
 import { Question } from "../../components/question.js";
 import { saveFile } from "../../lib/files.js";
@@ -33,6 +34,7 @@ export function key(context, key) {
   const fields = editor(draft, context);
   const holder = new Holder(context);
   const write = context.right("key", "write", key);
+  const versions = history(context, question, "kv", key);
   let isComparing = false;
 
   /** @type {Live<Entry>} */
@@ -163,7 +165,12 @@ export function key(context, key) {
   return {
     title: () => key,
     isUnsaved: () => draft.isChanged(),
-    view: () => [heading(lastPart(key), { above: trail(context, key), actions: actions() }), view(), question.view()],
+    view: () => [
+      heading(lastPart(key), { above: trail(context, key), actions: actions() }),
+      view(),
+      versions(),
+      question.view(),
+    ],
   };
 }
 
