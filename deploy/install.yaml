@@ -3037,6 +3037,15 @@ spec:
                 x-kubernetes-validations:
                 - message: sidecars must not be named agent, which is the name of the server container
                   rule: self.all(c, c.name != 'agent')
+              stateQuota:
+                description: |-
+                  Size of the state at which the servers refuse writes that add data: a size such as `512Mi`,
+                  `auto` for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto`
+                  for a cluster that was formed by agents of 0.4.0 or later, otherwise `warn`. Needs agents of
+                  0.4.0 or later. A change restarts no agent.
+                nullable: true
+                pattern: ^(auto|warn|[1-9][0-9]{0,5}(Mi|Gi|Ti))$
+                type: string
               storage:
                 description: Persistent volumes of the servers.
                 nullable: true

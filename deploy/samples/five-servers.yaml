@@ -12,5 +12,8 @@ spec:
     autopilot:
       # Autopilot does not remove failed servers if fewer than this number would remain.
       min_quorum: 3
+    # Keeps earlier values for a day, for `agent kv undo`: docs/operate/accidents.md.
+    history:
+      enabled: true
   updatePolicy:
     minReadySeconds: 10

@@ -8,3 +8,7 @@ spec:
   resources:
     # For up to 10,000 service instances: docs/operate/sizing.md.
     requests: {cpu: 100m, memory: 256Mi}
+  config:
+    # Keeps earlier values for a day, for `agent kv undo`: docs/operate/accidents.md.
+    history:
+      enabled: true

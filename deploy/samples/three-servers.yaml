@@ -16,3 +16,6 @@ spec:
     # The web interface of all agents. `kubectl consulcluster ui three-servers` opens it.
     ui_config:
       enabled: true
+    # Keeps earlier values for a day, for `agent kv undo`: docs/operate/accidents.md.
+    history:
+      enabled: true

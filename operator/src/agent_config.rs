@@ -1,9 +1,26 @@
 //! The configuration that a spec gives to agents: `spec.config`, and `-hcl` in `spec.extraArgs`. Pure.
 
 use agent_types::document;
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use crate::crd::ConsulClusterSpec;
+
+/// `spec.config` with the fields of the spec that stand for one of its keys.
+pub(crate) fn file(spec: &ConsulClusterSpec) -> Map<String, Value> {
+    let mut config = spec.config.clone();
+    if let Some(quota) = &spec.state_quota {
+        let limits = config.entry("limits").or_insert(json!({}));
+        let block = match limits {
+            Value::Array(blocks) => blocks.first_mut(),
+            block => Some(block),
+        };
+        // The agent reports anything else.
+        if let Some(Value::Object(block)) = block {
+            block.insert("state_quota".to_owned(), json!(quota));
+        }
+    }
+    config
+}
 
 /// The configurations of a spec. Later ones have precedence.
 pub(crate) fn configurations(spec: &ConsulClusterSpec) -> Vec<Value> {
@@ -68,9 +85,17 @@ pub(crate) fn web_interface(spec: &ConsulClusterSpec) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+
+    #[test]
+    fn the_quota_joins_the_other_limits() {
+        let spec = json!({"stateQuota": "1Gi", "config": {"limits": {"rpc_rate": 5}}});
+        let config = file(&serde_json::from_value(spec).unwrap());
+        assert_eq!(
+            config["limits"],
+            json!({"rpc_rate": 5, "state_quota": "1Gi"})
+        );
+    }
 
     #[test]
     fn every_way_to_turn_on_the_web_interface_is_seen() {

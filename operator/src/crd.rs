@@ -318,6 +318,14 @@ pub struct ConsulClusterSpec {
     #[schemars(schema_with = "config_schema")]
     pub config: serde_json::Map<String, serde_json::Value>,
 
+    /// Size of the state at which the servers refuse writes that add data: a size such as `512Mi`,
+    /// `auto` for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto`
+    /// for a cluster that was formed by agents of 0.4.0 or later, otherwise `warn`. Needs agents of
+    /// 0.4.0 or later. A change restarts no agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^(auto|warn|[1-9][0-9]{0,5}(Mi|Gi|Ti))$"))]
+    pub state_quota: Option<String>,
+
     /// Additional command-line arguments of all agents, for example `-log-level=debug`. At most 32.
     /// Flags that the operator sets are rejected. A change restarts the agents one at a time.
     #[serde(

@@ -26,7 +26,7 @@ pub(crate) struct Settings {
 impl Settings {
     /// Divides the configuration. Deprecated names of keys count as settings that need a restart.
     pub(crate) fn of(cluster: &ConsulCluster) -> Self {
-        let config = &cluster.spec.config;
+        let config = &crate::agent_config::file(&cluster.spec);
         let mut live = Map::new();
         let restart = without_live(config, "", &mut live);
         let has_room = live.get("node_meta").map_or(0, pairs) <= NODE_META_PAIRS_MAX;

@@ -333,6 +333,21 @@ pub struct Answers {
     /// Its alarms by `KIND.NODE`, from `info`. Agents before release 0.3.0 have none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub alarms: BTreeMap<String, String>,
+    /// How the state compares with its quota, from `info`. Only known for a leader of 0.4.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<QuotaUse>,
+}
+
+/// How the state compares with its quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum QuotaUse {
+    /// It is far below.
+    Low,
+    /// It is near the quota, or above one that is not enforced.
+    High,
+    /// Writes that add data are refused.
+    Full,
 }
 
 /// Raft state of a server, from the block `raft` of `info`.

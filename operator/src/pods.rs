@@ -71,6 +71,7 @@ pub(crate) fn template(cluster: &ConsulCluster, pod: Pod) -> Value {
         storage: _,
         ephemeral: _,
         config: _,
+        state_quota: _,
         extra_args: _,
         gossip: _,
         tls: _,

@@ -82,6 +82,19 @@ groups:
         annotations:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }}/{{ $labels.cluster }} makes no progress, although its disk responds'
           description: Its liveness probe fails, and restarts it. Its log says what is stuck; report that as a bug.
+      - alert: ConsulStateNearQuota
+        expr: consul_state_bytes > 0.75 * consul_state_quota_bytes
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The state of {{ $labels.namespace }}/{{ $labels.cluster }} has more than three quarters of its quota'
+          description: '`agent operator usage state` shows what fills it, and `agent top` who writes. Delete that, or give the servers more memory.'
+      - alert: ConsulStateFull
+        expr: consul_state_bytes >= consul_state_quota_bytes and consul_state_quota_enforced > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} refuses writes that add data, because its state has reached the quota'
+          description: '`agent status` names the largest prefix or service. Delete that, or raise the memory limit or spec.stateQuota.'
       - alert: ConsulProxiesCutOff
         # A proxy without a client agent may be connected to any server, so these are counted for the whole cluster.
         expr: >-

@@ -28,6 +28,8 @@ pub mod condition {
     /// No server reports that its history or state differs from that of others. The message lists all
     /// alarms, also those that leave it `True`.
     pub const CONSISTENT: &str = "Consistent";
+    /// The state is well below its quota. Only for agents of 0.4.0 or later. `Ready` does not depend on it.
+    pub const WITHIN_QUOTA: &str = "WithinQuota";
     /// There is a leader with a quorum, so writes are accepted.
     pub const AVAILABLE: &str = "Available";
     /// Nothing that the spec asks for is impossible. If something is, everything else goes on.

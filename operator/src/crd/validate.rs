@@ -320,6 +320,7 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         domain: _,
         node_prefix: _,
         config: _,
+        state_quota: _,
         extra_args: _,
         update_policy: _,
         paused: _,

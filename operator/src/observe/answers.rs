@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::{Answers, GossipMember, GossipStatus, Peer, Raft, RaftRole};
+use super::{Answers, GossipMember, GossipStatus, Peer, QuotaUse, Raft, RaftRole};
 use crate::names;
 
 /// The response is not that of an agent.
@@ -123,6 +123,17 @@ pub fn answers(
         not_ready: String::new(),
         unhealthy: Vec::new(),
         alarms: Deserialize::deserialize(&own["Stats"][alarm::INFO_BLOCK]).unwrap_or_default(),
+        quota: quota_use(&own["Stats"]["state"]),
+    })
+}
+
+fn quota_use(state: &Value) -> Option<QuotaUse> {
+    let bytes = |name: &str| state[name].as_str()?.parse::<u64>().ok();
+    let is_reached = bytes("bytes")? >= bytes("quota_bytes")?;
+    Some(match state["near_quota"] == "true" {
+        true if is_reached && state["quota_enforced"] == "true" => QuotaUse::Full,
+        true => QuotaUse::High,
+        false => QuotaUse::Low,
     })
 }
 

@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::{alarms, foreign};
 use crate::crd::{Alarm, condition};
-use crate::observe::{BootstrapState, GossipStatus};
+use crate::observe::{BootstrapState, GossipStatus, QuotaUse};
 use crate::plan::{ClusterState, FEDERATED, Slot, Step, Waiting};
 use crate::problem::Problem;
 
@@ -76,8 +76,32 @@ pub(super) fn conditions(
         .then(|| federation::federated(state, step));
     said.into_iter()
         .chain(federated.map(|said| (FEDERATED, said)))
+        .chain(within_quota(state, before).map(|said| (condition::WITHIN_QUOTA, said)))
         .map(|(name, said)| to_condition(name, said, before, now, generation))
         .collect()
+}
+
+/// None until a leader has reported its quota. The message has no sizes, which would change at each write.
+fn within_quota(state: &ClusterState<'_>, before: &[Condition]) -> Option<ConditionValue> {
+    let remedy = "`agent operator usage state` shows what fills it: delete that, or raise the memory limit in spec.resources, or spec.stateQuota";
+    let was_reported = before
+        .iter()
+        .any(|one| one.type_ == condition::WITHIN_QUOTA);
+    Some(match state.leader.and_then(|leader| leader.answers.quota) {
+        Some(QuotaUse::Low) => yes("WithinQuota", "the state is well below its quota"),
+        Some(QuotaUse::High) => no(
+            "StateLarge",
+            format!("the state has more than three quarters of its quota; {remedy}"),
+        ),
+        Some(QuotaUse::Full) => no(
+            "StateFull",
+            format!(
+                "the state has reached its quota, so writes that add data are refused; {remedy}"
+            ),
+        ),
+        None if was_reported => unknown("NoAnswer", "no leader reports the size of the state"),
+        None => return None,
+    })
 }
 
 fn to_condition(

@@ -13,6 +13,7 @@ use super::image_check::CheckResult;
 use super::objects::{self, Object, replica_count};
 use super::read::unless_refused;
 use super::{Error, Kube, names, pod_status};
+use crate::agent_config;
 use crate::crd::ConsulCluster;
 use crate::live_settings::Settings;
 use crate::observe::{Answers, CheckSubject, ImageCheck, ImageCheckState};
@@ -76,8 +77,9 @@ impl Kube {
         let map = unless_refused(self.api::<ConfigMap>().get_opt(&name).await)?;
         let map = map.filter(|map| super::ownership::is_controlled(&map.metadata, &self.cluster));
         let mut former = self.cluster.clone();
-        if let Some(config) = map.as_ref().and_then(objects::published_config) {
-            former.spec.config = config;
+        let published = map.as_ref().and_then(objects::published_config);
+        if let Some(config) = published.filter(|one| *one != agent_config::file(&former.spec)) {
+            (former.spec.config, former.spec.state_quota) = (config, None);
         }
         if let Some(args) = self.objects.servers.as_ref().and_then(objects::extra_args) {
             former.spec.extra_args = args;

@@ -131,7 +131,7 @@ impl Local {
     /// paths in the order in which agents must read them.
     pub(super) fn write_config(&self) -> Result<[PathBuf; 2], Error> {
         let spec = &self.cluster.spec;
-        let mut config = spec.config.clone();
+        let mut config = crate::agent_config::file(spec);
         if spec.domain != crate::crd::DEFAULT_DOMAIN {
             config.insert("domain".to_owned(), spec.domain.clone().into());
         }

@@ -124,7 +124,7 @@ pub(crate) fn keep_config(object: &mut Object, live: &Value) {
 
 /// The configuration file of the agents.
 pub(super) fn config_text(cluster: &ConsulCluster) -> String {
-    text(cluster.spec.config.clone(), cluster)
+    text(crate::agent_config::file(&cluster.spec), cluster)
 }
 
 /// The part of [`config_text`] that needs a restart.
