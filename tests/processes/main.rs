@@ -3,6 +3,7 @@
 //! They are one program, because every further program would link the whole agent again. The tests mostly wait, so more of
 //! them run at once than there are cores. `cargo test --workspace --test processes kv::` runs one module.
 
+mod accidents;
 mod api;
 mod bootstrap;
 mod diagnosis;

@@ -7,6 +7,7 @@ mod restore;
 mod rollback;
 mod s3;
 mod shortages;
+mod snapshot_agent;
 mod snapshot_storage;
 mod snapshots;
 mod stalled_disk;

@@ -4,7 +4,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `plan.rs`, `topology.rs`, `draw.rs` | the plan as data, and how a seed draws it |
-//! | `formation.rs`, `actions.rs`, `snapshots.rs`, `faults.rs` | carry it out |
+//! | `formation.rs`, `actions.rs`, `accidents.rs`, `snapshots.rs`, `faults.rs` | carry it out |
 //! | `services.rs` | starts stopped agents again, as a service manager does |
 //! | `probes.rs` | writes and reads through every agent |
 //! | `progress.rs` | checks while faults last: writes, readiness, status |
@@ -33,6 +33,7 @@ use self::services::Service;
 use self::topology::{HOSTS, ROOT_TOKEN, Topology};
 use crate::cluster::{Backup, Cluster, Runtime};
 
+mod accidents;
 mod actions;
 mod draw;
 mod ending;

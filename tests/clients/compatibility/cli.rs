@@ -23,7 +23,11 @@ const ROWS: &[(&str, Status, &str)] = &[
         Ours,
         "prints the completion script of a shell; `-autocomplete-install` works, too",
     ),
-    ("config", Same, ""),
+    (
+        "config",
+        Same,
+        "`history` and `undo` are [ours](../operate/accidents.md)",
+    ),
     ("event", Same, ""),
     (
         "exec",
@@ -43,7 +47,11 @@ const ROWS: &[(&str, Status, &str)] = &[
     ),
     ("join", Same, ""),
     ("keygen", Same, ""),
-    ("kv", Same, ""),
+    (
+        "kv",
+        Same,
+        "`history` and `undo` are [ours](../operate/accidents.md)",
+    ),
     ("leave", Same, "also has `-node`, as a confirmation"),
     (
         "lock",
@@ -65,7 +73,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "operator",
         Differs,
-        "`raft`, `autopilot` and `usage`; `raft verify`, `raft recover` and `raft set-aside` are ours; `area` and `utilization` are Enterprise features",
+        "`raft`, `autopilot` and `usage`; `limit`, `usage state`, `raft verify`, `raft recover` and `raft set-aside` are ours; `area` and `utilization` are Enterprise features",
     ),
     ("reload", Same, ""),
     ("rtt", Same, ""),
@@ -73,12 +81,17 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "snapshot",
         Differs,
-        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; Consul's binary saves and restores ours, and cannot inspect them; no `decode`; no `agent`, which is an Enterprise feature",
+        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; Consul's binary saves and restores ours, and cannot inspect them; `decode` prints the objects of the API; `agent` has flags of its own and no configuration file; `restore -prefix` is ours",
     ),
     (
         "status",
         Ours,
         "[health, problems and their remedies](../operate/status.md)",
+    ),
+    (
+        "top",
+        Ours,
+        "[the clients that send the most requests](../operate/accidents.md)",
     ),
     (
         "validate",

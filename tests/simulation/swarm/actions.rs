@@ -25,6 +25,8 @@ impl Swarm {
             Action::Transfer => self.transfer(first),
             Action::BackUp => hosts.iter().for_each(|host| self.back_up(*host)),
             Action::Copy => self.start_copy(first, lasts),
+            Action::Undo => self.delete_and_undo().unwrap_or_default(),
+            Action::Leak => self.leak(),
             Action::Save => self.save(),
             Action::Restore => self.restore(),
             Action::Drill => self.start_drill(lasts),

@@ -66,7 +66,7 @@ const OUTAGE_MS: u64 = 30_000;
 pub(super) fn plan(seed: u64) -> Plan {
     // Mixed, because the cluster draws from a generator with the plain seed.
     let random = SeededRandom::new(SeededRandom::new(seed).next_u64());
-    let topology = topology(&random);
+    let mut topology = topology(&random);
     let mut draw = Draw {
         random,
         topology,
@@ -82,6 +82,18 @@ pub(super) fn plan(seed: u64) -> Plan {
     }
     if topology.servers > 1 && draw.one_in(4) {
         draw.outage_of_minority();
+    }
+    topology.accidents = draw.one_in(2);
+    // A rollback or a restore would bring a leak back, and lose what was undone.
+    if topology.accidents
+        && kinds
+            .iter()
+            .all(|kind| FAULTS.contains(kind) && *kind != Action::Leave)
+    {
+        for action in [Action::Undo, Action::Leak, Action::Undo] {
+            let start = draw.between(0, at);
+            draw.add(start, action, Target::Hosts(vec![1]), 0);
+        }
     }
     // Without its address in a join list, nobody could find the first server again.
     let is_possible =
@@ -105,6 +117,7 @@ fn topology(random: &SeededRandom) -> Topology {
         },
         acls: random.below(2) == 0,
         short_log: random.below(2) == 0,
+        accidents: false,
     }
 }
 

@@ -85,6 +85,10 @@ pub(super) enum Action {
     Drill,
     /// `agent operator raft recover` and a restart, whether or not the other servers are really lost.
     Recover,
+    /// A prefix is deleted, and that is undone.
+    Undo,
+    /// Keys are written up to the quota, and deleted.
+    Leak,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -39,6 +39,8 @@ pub(super) struct Topology {
     pub(super) acls: bool,
     /// Whether so little of the log is kept that a server which is behind gets a snapshot.
     pub(super) short_log: bool,
+    /// Whether servers keep a history, and have a quota of 1 MiB.
+    pub(super) accidents: bool,
 }
 
 /// How the servers of the primary datacenter form their cluster, and find each other.
@@ -134,6 +136,10 @@ impl Topology {
                 "tokens": tokens,
             });
         }
+        if self.accidents {
+            settings["history"] = json!({"enabled": true});
+            settings["limits"] = json!({"state_quota": "1MiB"});
+        }
         if self.short_log {
             settings["raft_snapshot_threshold"] = 40.into();
             settings["raft_trailing_logs"] = 10.into();
@@ -149,9 +155,10 @@ impl fmt::Display for Topology {
         let formation = word(self.formation);
         let acls = if self.acls { " acls" } else { "" };
         let log = if self.short_log { " short-log" } else { "" };
+        let accidents = if self.accidents { " accidents" } else { "" };
         write!(
             f,
-            "servers={servers} clients={clients} remote={remote} {formation}{acls}{log}"
+            "servers={servers} clients={clients} remote={remote} {formation}{acls}{log}{accidents}"
         )
     }
 }
@@ -167,6 +174,7 @@ impl FromStr for Topology {
             formation: Formation::Expect,
             acls: false,
             short_log: false,
+            accidents: false,
         };
         for word in text.split_whitespace() {
             match word.split_once('=') {
@@ -174,6 +182,7 @@ impl FromStr for Topology {
                 Some(("clients", number)) => topology.clients = number.parse()?,
                 Some(("remote", number)) => topology.remote = number.parse()?,
                 None if word == "acls" => topology.acls = true,
+                None if word == "accidents" => topology.accidents = true,
                 None if word == "short-log" => topology.short_log = true,
                 _ => topology.formation = serde_json::from_value(word.into())?,
             }

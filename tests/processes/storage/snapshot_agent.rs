@@ -1,0 +1,132 @@
+//! `agent snapshot agent`, and what its snapshots are good for without a full restore.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+use tests::{Cluster, Process, Signal, binary, eventually};
+
+use super::s3;
+
+fn server() -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    cluster
+}
+
+fn snapshots(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let mut names: Vec<_> = names.filter(|name| name.ends_with(".snap")).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn one_of_two_saves_changes_and_the_other_takes_over_and_a_failure_is_a_critical_check() {
+    let cluster = server();
+    let start = |name: &str| {
+        let mut command = Command::new(binary("agent"));
+        command.args(["snapshot", "agent", "-interval=200ms", "-retain=2"]);
+        command.arg(format!("-http-addr={}", cluster["A"].http().address));
+        command.arg(format!("-local-path={}", cluster.path(name).display()));
+        Process::start(name, command)
+    };
+    let own = cluster.path("one/consul-20260102.snap");
+    fs::create_dir(cluster.path("one")).expect("room");
+    fs::write(&own, "somebody's").expect("room");
+    let mut one = start("one");
+    one.wait_for_line("Acquired the lock");
+    // A file is in the place of its directory.
+    fs::write(cluster.path("other"), "").expect("room");
+    let other = start("other");
+    other.wait_for_line("Waiting for the lock");
+    for value in ["1", "2", "3"] {
+        let mark = one.mark();
+        cluster["A"].put("/v1/kv/a", value);
+        one.wait_for_line_after(mark, "Saved consul-");
+        one.wait_for_line_after(one.mark(), "The state has not changed");
+    }
+    eventually("two are kept, and the other file", || {
+        let found = snapshots(&cluster.path("one"));
+        (found.len() == 3 && own.exists())
+            .then_some(())
+            .ok_or(format!("{found:?}"))
+    });
+    assert_eq!(other.count("Acquired"), 0);
+
+    one.signal(Signal::TERM);
+    assert!(one.wait().success());
+    let wait_for_check = |wanted: &str| {
+        eventually(&format!("the check is {wanted}"), || {
+            let checks = cluster["A"].json("/v1/health/checks/consul-snapshot");
+            let all = checks.as_array().expect("a list").iter();
+            let saving = all.filter(|one| one["Name"] == "Consul Snapshot Agent Saving Snapshots");
+            let is_found = saving.map(|one| &one["Status"]).eq([wanted]);
+            is_found.then_some(()).ok_or(checks.to_string())
+        });
+    };
+    wait_for_check("critical");
+    other.wait_for_line("gave up the lock after 3 failures");
+    fs::remove_file(cluster.path("other")).expect("a file");
+    wait_for_check("passing");
+}
+
+#[test]
+fn a_file_of_consuls_settings_saves_to_s3_and_a_prefix_comes_back_from_there() {
+    let cluster = server();
+    let root = cluster.path("s3");
+    fs::create_dir_all(root.join("bucket")).expect("room");
+    let endpoint = s3::serve(&root, &format!("{}:0", cluster.address("H")));
+    let settings = format!(
+        r#"snapshot_agent {{
+          snapshot {{ interval = "0" retain = 1 }}
+          aws_storage {{ s3_bucket = "bucket" s3_endpoint = "http://{endpoint}" access_key_id = "{}" secret_access_key = "{}" }}
+        }}"#,
+        s3::KEY,
+        s3::SECRET
+    );
+    fs::write(cluster.path("agent.hcl"), settings).expect("room");
+    let file = format!("-config-file={}", cluster.path("agent.hcl").display());
+    let agent = &cluster["A"];
+    for key in ["app/a", "other"] {
+        agent.put(&format!("/v1/kv/{key}"), "saved");
+        assert!(
+            agent
+                .cli(&["snapshot", "agent", &file])
+                .success()
+                .starts_with("Saved")
+        );
+    }
+    eventually("an unchanged state is skipped", || {
+        let said = agent.cli(&["snapshot", "agent", &file]).success();
+        said.contains("has not changed").then_some(()).ok_or(said)
+    });
+    let directory = root.join("bucket/consul-snapshot");
+    let [name] = &snapshots(&directory)[..] else {
+        panic!("{:?}", snapshots(&directory));
+    };
+    let saved = directory.join(name).display().to_string();
+
+    let decoded = tests::run("agent", &["snapshot", "decode", &saved]).success();
+    let mut rows = decoded
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    assert!(rows.any(|row| row["Type"] == "KVS" && row["Data"]["Key"] == "app/a"));
+
+    for key in ["app/a", "app/new", "other"] {
+        agent.put(&format!("/v1/kv/{key}"), "later");
+    }
+    let preview = agent.cli(&["snapshot", "restore", "-prefix=app/", &saved]);
+    assert!(preview.stdout.contains("delete app/new"), "{preview:?}");
+    assert_eq!(preview.code, Some(2));
+    agent
+        .cli(&["snapshot", "restore", "-prefix=app/", "-yes", &saved])
+        .success();
+    assert_eq!(
+        agent.cli(&["kv", "get", "-recurse"]).success(),
+        "app/a:saved\nother:later\n"
+    );
+}
