@@ -245,7 +245,7 @@ mod tests {
         assert_eq!(offered("agent mon"), ["monitor"]);
         assert_eq!(
             offered("agent kv "),
-            ["delete", "export", "get", "import", "put"]
+            ["delete", "export", "get", "history", "import", "put", "undo"]
         );
         assert_eq!(offered("agent kv g"), ["get"]);
         assert_eq!(offered("agent operator "), ["autopilot", "raft", "usage"]);

@@ -499,6 +499,8 @@ fn a_reload_applies_every_live_key_as_a_whole() {
         let value = match (key.rsplit('.').next().unwrap_or(key), known) {
             // Not the default of a client.
             ("leave_on_terminate", _) => json!(false),
+            ("history", _) => json!({"enabled": true, "max_age": "1h"}),
+            ("state_quota", _) => json!("1GiB"),
             (_, Some((_, value, _))) => value.clone(),
             ("tls_min_version", None) => json!("TLSv1_3"),
             (name, None) if name.starts_with("verify_") => json!(true),
