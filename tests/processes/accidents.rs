@@ -143,6 +143,8 @@ fn the_noisy_client_is_named_once_and_limited_and_no_limit_locks_out_its_removal
         all_answer(limited, 429);
         all_answer(other, 200);
         assert!(cli(&cluster, ROOT, "top", &[]).success().contains(id));
+        let status = cli(&cluster, ROOT, "status", &[]).stdout;
+        assert!(status.contains("Limited clients    1;"), "{status}");
         cli(&cluster, ROOT, "operator limit", &[&who, "-remove"]).success();
         all_answer(limited, 200);
     }

@@ -245,7 +245,9 @@ mod tests {
         assert_eq!(offered("agent mon"), ["monitor"]);
         assert_eq!(
             offered("agent kv "),
-            ["delete", "export", "get", "history", "import", "put", "undo"]
+            [
+                "delete", "export", "get", "history", "import", "put", "undo"
+            ]
         );
         assert_eq!(offered("agent kv g"), ["get"]);
         assert_eq!(offered("agent operator "), ["autopilot", "raft", "usage"]);

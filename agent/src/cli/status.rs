@@ -1,5 +1,7 @@
 //! `agent status`: an agent's diagnosis of its cluster, on one screen.
 
+use std::time::Duration;
+
 use clap::{Parser, ValueEnum};
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -8,8 +10,10 @@ use serde_json::Value;
 use super::api::ApiFlags;
 use super::table::{self, row};
 use super::{CommandResult, Failure, Io, flags};
+use crate::rpc::StateUsage;
 use agent_client::{Client, Error, query};
 use agent_types::diagnosis::{self, CatalogHealth, Problem, Severity, Step, Survivor};
+use agent_types::{duration, size};
 
 /// Exit code if there is a critical problem.
 const CRITICAL: u8 = 2;
@@ -57,6 +61,7 @@ pub(super) struct Diagnosis {
     failure_tolerance: usize,
     servers: Vec<Server>,
     catalog: Option<CatalogHealth>,
+    state: Option<StateUsage>,
     pub(super) problems: Vec<Problem>,
     pub(super) survivor: Option<Survivor>,
 }
@@ -157,6 +162,24 @@ fn or<'a>(text: &'a str, empty: &'a str) -> &'a str {
     if text.is_empty() { empty } else { text }
 }
 
+/// The rows about the quota, the history and limits. A limit is no problem, but is easily forgotten.
+fn state_facts(usage: &StateUsage) -> Vec<Vec<String>> {
+    let state = format!("{}; quota {}", size::print(usage.bytes), usage.quota_text());
+    let history = usage.history_seconds.map(Duration::from_secs);
+    let history = history.map_or("off".to_owned(), |age| {
+        format!("for {}", duration::print(age))
+    });
+    let mut rows = vec![row(["State", &state]), row(["History for undo", &history])];
+    if usage.limited_clients > 0 {
+        let text = format!(
+            "{}; see `agent operator limit` and `agent top`",
+            usage.limited_clients
+        );
+        rows.push(row(["Limited clients", &text]));
+    }
+    rows
+}
+
 impl Diagnosis {
     /// Whether the quorum depends on the server that has answered, because another one is down.
     pub(super) fn is_essential(&self) -> bool {
@@ -198,6 +221,7 @@ impl Diagnosis {
             None => ["-", "-"].map(str::to_owned),
         };
         facts.extend([row(["Services", &services]), row(["Nodes", &nodes])]);
+        facts.extend(self.state.iter().flat_map(state_facts));
         let mut text = table::print(&facts);
         if !self.servers.is_empty() {
             text.push('\n');

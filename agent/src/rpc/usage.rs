@@ -30,6 +30,10 @@ pub struct StateUsage {
     pub services: Vec<StatePart>,
     /// The time to which [`StatePart::added_bytes`] refers.
     pub added_within_seconds: u64,
+    /// How long the history keeps a change. `None` if it is off.
+    pub history_seconds: Option<u64>,
+    /// The number of tokens and addresses that have a limit.
+    pub limited_clients: usize,
 }
 
 /// What the leader needs to know of each server.
@@ -102,6 +106,15 @@ impl StateUsage {
         let near = |quota: u64| quota / 100 * NEAR_PERCENT;
         self.quota_bytes
             .is_some_and(|quota| self.bytes >= near(quota))
+    }
+
+    /// The quota, and whether it is enforced, in words.
+    pub fn quota_text(&self) -> String {
+        match (self.quota_bytes.map(size::print), self.is_enforced) {
+            (None, _) => "none".to_owned(),
+            (Some(quota), true) => quota,
+            (Some(quota), false) => format!("{quota}, with warnings only"),
+        }
     }
 
     /// Says how large the state and its largest known part are, in two sentences.

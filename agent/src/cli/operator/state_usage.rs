@@ -41,11 +41,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 fn print(usage: &StateUsage) -> String {
-    let quota = match (usage.quota_bytes.map(size::print), usage.is_enforced) {
-        (None, _) => "none".to_owned(),
-        (Some(quota), true) => quota,
-        (Some(quota), false) => format!("{quota}, with warnings only"),
-    };
+    let quota = usage.quota_text();
     let mut rows = Vec::new();
     for (header, sizes) in [
         (["Table", "Size"], &usage.tables),

@@ -346,6 +346,7 @@ async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leade
         "Node": "",
         "Release": crate::AGENT_VERSION,
         "Catalog": null,
+        "State": null,
         "Survivor": null,
         "Leader": "s1",
         "Voters": 2,

@@ -15,6 +15,7 @@ use crate::node::security::access::Caller;
 use crate::node::{Error, Gauge, Node, Server};
 use crate::rpc::{Answer, Request, StateUsage};
 use agent_acl::{Access, Resource};
+use agent_state::entries::rate_limit;
 use agent_state::{Stamped, Store};
 
 /// Memory that a server needs without any state: the log's cache, connections and requests.
@@ -123,6 +124,9 @@ impl StateQuota {
             usage.tables.insert(name.to_owned(), bytes);
         }
         usage.tables.retain(|_, bytes| *bytes > 0);
+        usage.history_seconds = store.revision_settings().map(|one| one.max_age.as_secs());
+        let limits = store.entry(rate_limit::KIND, rate_limit::NAME);
+        usage.limited_clients = limits.map_or(0, |entry| rate_limit::client_rates(entry).len());
         usage
     }
 

@@ -14,6 +14,7 @@ use crate::http::response::Response;
 use crate::http::{Api, Server};
 use crate::leader::autopilot::ServerHealth;
 use crate::node::ClusterObservations;
+use crate::rpc::StateUsage;
 use agent_state::{HistoryEntry, HistoryEvent};
 use agent_types::diagnosis::{CatalogHealth, Problem, Survivor};
 
@@ -46,6 +47,7 @@ struct Overview<'a> {
     failure_tolerance: usize,
     servers: Vec<ServerView<'a>>,
     catalog: Option<CatalogHealth>,
+    state: Option<&'a StateUsage>,
     problems: Vec<Problem>,
     /// Only if the quorum is lost, and the logs of all remaining servers were compared.
     survivor: Option<Survivor>,
@@ -118,6 +120,7 @@ impl<'a> Overview<'a> {
                 .map(|server| ServerView::of(server, observed))
                 .collect(),
             catalog: observed.catalog,
+            state: observed.state_usage.as_ref(),
             survivor: survivor(observed, servers),
             problems: problems(observed, servers, unix_ms),
             certificates: certificates(observed),
