@@ -96,8 +96,14 @@ impl Instances {
         datacenter: &str,
         rows: &[ServiceHealth],
     ) -> Self {
-        let is_wanted = |row: &&ServiceHealth| {
-            selection.source != Source::MeshGateway || row.service.kind == "mesh-gateway"
+        // The catalog ignores the case of names, but the check of a certificate does not.
+        let has_exact_name = rows.iter().any(|row| mesh_name(row) == Some(service));
+        let is_wanted = |row: &&ServiceHealth| match selection.source {
+            Source::MeshGateway => row.service.kind == "mesh-gateway",
+            Source::Service => true,
+            Source::Mesh | Source::PreparedQuery => {
+                !has_exact_name || mesh_name(row).is_none_or(|name| name == service)
+            }
         };
         let mut shape = Shape {
             service: service.to_owned(),
@@ -129,6 +135,15 @@ impl Instances {
             shape,
             encoded: crate::assignment::Cache::default(),
         }
+    }
+}
+
+/// The service in the certificate of a sidecar or of a native instance.
+fn mesh_name(row: &ServiceHealth) -> Option<&str> {
+    let mesh = row.service.mesh.as_deref()?;
+    match mesh.destination.as_str() {
+        "" => mesh.native.then_some(&row.service.service),
+        destination => Some(destination),
     }
 }
 

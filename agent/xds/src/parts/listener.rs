@@ -1,6 +1,6 @@
 //! Listeners, their network filters, and access logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
@@ -68,8 +68,14 @@ impl<'a> Builder<'a> {
         name: &str,
         (host, port): (&str, u32),
         direction: Direction,
-        chains: Vec<Value>,
+        mut chains: Vec<Value>,
     ) -> Value {
+        // Envoy ignores the case of server names, and rejects a listener that has one twice.
+        let mut matches = BTreeSet::new();
+        chains.retain(|chain| {
+            let matcher = &chain["filter_chain_match"];
+            matcher["server_names"].is_null() || matches.insert(matcher.to_string().to_lowercase())
+        });
         let mut listener = json!({
             "name": format!("{name}:{host}:{port}"),
             "address": socket_address(host, port),

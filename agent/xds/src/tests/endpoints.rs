@@ -150,3 +150,12 @@ fn a_failing_instance_changes_only_endpoints_which_all_proxies_share() {
         [(); 2].map(|()| Assignment::of(selection.clone(), Network::Lan).resource("api", &facts));
     assert!(Arc::ptr_eq(&one, &other));
 }
+
+#[test]
+fn a_service_whose_name_differs_in_case_gets_none_of_the_requests() {
+    let mut world = World::default();
+    world.instance("dc1", "10.0.0.1", sidecar("api", json!({})), Passing);
+    let alone = web(&world, "", "");
+    world.instance("dc1", "10.0.0.2", sidecar("API", json!({})), Passing);
+    assert_eq!(endpoints(&web(&world, "", "")), endpoints(&alone));
+}

@@ -196,3 +196,16 @@ fn an_upstream_on_the_address_of_the_public_listener_is_warned_about() {
     serve("0.0.0.0").assert_warns("the sidecar's own port 21000");
     assert!(serve("10.0.0.1").warnings.is_empty());
 }
+
+#[test]
+fn server_names_that_differ_in_case_share_a_filter_chain() {
+    let mut world = World::default();
+    let destination = json!({"Addresses": ["same.test", "SAME.test"], "Port": 443});
+    world.entry(json!({"Kind": "service-defaults", "Name": "bank", "Destination": destination}));
+    world.entry(
+        json!({"Kind": "terminating-gateway", "Name": "exit", "Services": [{"Name": "bank"}]}),
+    );
+    let served = world.serve(&gateway("terminating-gateway", "exit", json!({})));
+    let chains = served.get(Kind::Listener, "")["filter_chains"].as_array();
+    assert_eq!(chains.unwrap().len(), 1);
+}
