@@ -162,6 +162,9 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         server.apply(Command::Restore(part)).await?;
         parts += 1;
     }
+    // The commit builds a new state beside the old one and the parts.
+    let bytes = state.len();
+    drop(state);
     match index_floor(&position, &own) {
         Some(above) if server.api().servers_support(SUPPORTS_INDEX_OFFSET) => {
             let raise = RestoreCommand::RaiseIndexes { above };
@@ -175,7 +178,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     }
     let commit = RestoreCommand::Commit { id, parts, crc32c };
     server.apply(Command::Restore(commit)).await?;
-    tracing::info!(target: "http", bytes = state.len(), "Restored a snapshot");
+    tracing::info!(target: "http", bytes, "Restored a snapshot");
     let Some(report) = report else {
         return Ok(empty(StatusCode::OK));
     };

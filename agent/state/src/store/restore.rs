@@ -167,7 +167,10 @@ impl Tables {
             index_offset: _,
         } = saved;
         change.restored_from = source.map(|(id, _)| id);
-        let entries = kv.entries.iter().map(|entry| {
+        // Each entry is freed when its copy is made.
+        let entries: Vec<_> = kv.entries.iter().collect();
+        drop(kv);
+        let entries = entries.into_iter().map(|entry| {
             let meta = entry.meta();
             entry.with_meta(KvMeta {
                 create_index: meta.create_index.min(index),
