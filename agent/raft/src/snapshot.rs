@@ -39,7 +39,8 @@ pub use writer::{SnapshotWriter, Staged};
 /// Format version of the files.
 pub const VERSION: u8 = 1;
 
-const MAGIC: [u8; 8] = *b"ccRaftSN";
+/// The first bytes of a file.
+pub const MAGIC: [u8; 8] = *b"ccRaftSN";
 
 /// Bytes of the header before its body.
 const PREFIX_BYTES: usize = 20;
@@ -368,6 +369,22 @@ impl std::fmt::Debug for SnapshotFile {
 }
 
 impl SnapshotFile {
+    /// Takes an open file outside of a [`SnapshotStore`], and verifies its header.
+    ///
+    /// # Errors
+    /// As [`SnapshotStore::latest`].
+    pub fn new(path: PathBuf, file: Arc<dyn File>) -> Result<Self, Error> {
+        let (meta, body_start, len) = reader::check(&path, &*file)?;
+        Ok(Self {
+            path,
+            file,
+            meta: Arc::new(meta),
+            body_start,
+            len,
+            read_error: Arc::default(),
+        })
+    }
+
     /// Metadata of the snapshot.
     pub fn meta(&self) -> &Meta {
         &self.meta

@@ -25,7 +25,10 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let flags: Flags = flags::parse("snapshot decode", args)?;
     let opening = "Error opening snapshot file";
     let location = Location::new(one_file(&flags.file)?, &flags.s3, false, io);
-    let bytes = location.map_err(Failure::because(opening))?.read().await;
+    let bytes = location
+        .map_err(Failure::because(opening))?
+        .read_any()
+        .await;
     let decoded = decode(&bytes.map_err(Failure::because(opening))?);
     let (about, store) = decoded.map_err(Failure::because("Error reading snapshot"))?;
     let mut out = BufWriter::new(&mut *io.out);

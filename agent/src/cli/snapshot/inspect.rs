@@ -77,7 +77,10 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let file = one_file(&flags.file)?;
     let opening = "Error opening snapshot file";
     let location = Location::new(file, &flags.s3, false, io).map_err(Failure::because(opening))?;
-    let bytes = location.read().await.map_err(Failure::because(opening))?;
+    let bytes = location
+        .read_any()
+        .await
+        .map_err(Failure::because(opening))?;
     let bytes = unwrap_own(&bytes).map_err(Failure::because("Error reading snapshot"))?;
     let contents = match consul_snapshot::is_archive(&bytes) {
         true => of_consul(&bytes, &flags),

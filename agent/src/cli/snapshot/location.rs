@@ -3,14 +3,16 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::s3::{Retries, S3};
 use super::{S3Flags, decode, sha256};
 use crate::cli::Io;
-use agent_client::archive::About;
+use agent_client::archive::{self, About};
 use agent_env::{OsRandom, Random as _, UnfinishedFile};
+use agent_raft::snapshot::{self, SnapshotFile};
 
 /// A parsed location.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +53,21 @@ fn parse(text: &str) -> Result<Address, String> {
     }
 }
 
+/// The state in a server's own snapshot, as `snapshot save` would write it.
+fn archive_of(path: &Path) -> std::io::Result<Bytes> {
+    let file = SnapshotFile::new(path.to_owned(), Arc::new(fs::File::open(path)?))?;
+    let state = file.read().map(|section| section.map(Bytes::from));
+    let state: Vec<Bytes> = state.collect::<Result<_, _>>()?;
+    let (term, index) = (file.meta().last_log_id).map_or((0, 0), |id| (id.term, id.index));
+    let about = About::new(
+        term,
+        index,
+        0,
+        state.iter().map(|one| one.len() as u64).sum(),
+    );
+    Ok(archive::write(&about, state).concat().into())
+}
+
 impl Location {
     /// Parses a location and the S3 settings. A job waits longer for the storage than a command. Sends nothing.
     pub(super) fn new(
@@ -76,6 +93,17 @@ impl Location {
     pub(super) fn share_credentials(&mut self, other: &Self) {
         if let (Location::Object { s3, .. }, Location::Object { s3: other, .. }) = (self, other) {
             s3.share_credentials(other);
+        }
+    }
+
+    /// As [`Location::read`], but also takes a file from a server's data directory.
+    pub(super) async fn read_any(&self) -> Result<Bytes, String> {
+        match (self, self.read().await?) {
+            (Location::File(path), bytes) if bytes.starts_with(&snapshot::MAGIC) => {
+                drop(bytes);
+                archive_of(path).map_err(|error| error.to_string())
+            }
+            (_, bytes) => Ok(bytes),
         }
     }
 
@@ -204,6 +232,22 @@ fn write_file(path: &Path, bytes: Bytes, wanted: &str, folders: bool) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_snapshot_of_a_data_directory_is_decoded() {
+        let directory = tempfile::tempdir().unwrap();
+        let snapshots =
+            snapshot::SnapshotStore::open(Arc::new(agent_env::RealDisk), directory.path());
+        let store = agent_state::Store::default();
+        let file = snapshots
+            .unwrap()
+            .save(&snapshot::Meta::default(), store.encode().chunks(3));
+        let location = Location::File(file.unwrap().path().to_owned());
+        assert_eq!(
+            decode(&location.read_any().await.unwrap()).unwrap().1,
+            store
+        );
+    }
 
     #[test]
     fn s3_locations_are_distinguished_from_files() {
