@@ -120,6 +120,9 @@ fn the_noisy_client_is_named_once_and_limited_and_no_limit_locks_out_its_removal
         &["-self", "-format=json"],
     ))["AccessorID"]
         .clone();
+    let secret = format!("-accessor-id={APP}");
+    let refusal = cli(&cluster, ROOT, "operator limit", &[&secret, "-rate=1"]).failure();
+    assert!(refusal.contains(APP_ID), "{refusal}");
     let all_answer = |token: &str, wanted: u16| {
         for agent in ["A", "B", "C", "D"] {
             eventually(&format!("{agent} answers {wanted}"), || {
@@ -279,6 +282,25 @@ fn a_deleted_prefix_and_deleted_intentions_come_back_under_another_leader() {
             .success()
             .contains("first")
     );
+}
+
+#[test]
+fn an_undo_that_lacks_a_part_of_the_delete_says_so() {
+    let cluster = start(r#"history { enabled = true max_size = "1MiB" }"#);
+    wait_for_history(&cluster);
+    let value = "x".repeat(100_000);
+    for number in 0..15 {
+        assert_eq!(
+            put(&cluster, "A", APP, &format!("kv/app/{number}"), &value).0,
+            200
+        );
+    }
+    cli(&cluster, APP, "kv delete", &["-recurse", "app/"]).success();
+    let output = cli(&cluster, APP, "kv undo", &["-recurse", "-yes", "app/"]);
+    assert_eq!(output.code, Some(3), "{output:?}");
+    assert!(output.stdout.contains("restore -prefix"), "{output:?}");
+    let refusal = cli(&cluster, APP, "kv undo", &["-yes", "app/0"]).failure();
+    assert!(refusal.contains("has no change"), "{refusal}");
 }
 
 #[test]

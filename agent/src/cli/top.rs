@@ -125,6 +125,9 @@ fn print(mut report: TrafficReport, flags: &Flags) -> String {
         "{}\nTo limit one: agent operator limit -rate=PER_SECOND -accessor-id=TOKEN, or -address=ADDRESS\n",
         table::print(&rows)
     );
+    if flags::on(flags.local) {
+        text.push_str("Servers apply the limits. Behind a client agent, they see the token and that agent's address.\n");
+    }
     text
 }
 

@@ -215,10 +215,12 @@ fn subject_of_command(command: &Command) -> Subject<'_> {
             Some(TxnOp::Kv(command)) => Subject::Key(&command.key),
             _ => Subject::Nothing,
         },
-        Command::Register(register) => match register.services.first() {
-            Some(service) => Subject::Service(&service.service),
-            None => Subject::Nothing,
-        },
+        Command::Register(register) => {
+            let own = register.services.iter().map(|one| &one.service);
+            let mut names = own.chain(register.checks.iter().map(|one| &one.service_name));
+            let name = names.find(|name| !name.is_empty());
+            name.map_or(Subject::Nothing, |name| Subject::Service(name))
+        }
         _ => Subject::Nothing,
     }
 }

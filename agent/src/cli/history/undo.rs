@@ -14,12 +14,18 @@ use crate::cli::{CommandResult, Failure, Io, escape, flags};
 /// Longest time for a request. An undo of many keys is one command.
 const TIME_MAX: Duration = Duration::from_secs(60);
 
+/// Exit code if some rows may not be back.
+const INCOMPLETE: u8 = 3;
+
+/// What to do then.
+const REMEDY: &str = "For keys that the history lacks: agent snapshot restore -prefix=PREFIX FILE";
+
 /// Most names in a list of rows that stay.
 const NAMES_MAX: usize = 20;
 
 /// Takes keys or config entries back to an index or a time; without one, to before their last change. Shows the
 /// difference and asks first. Refuses if one of them was written meanwhile. The exit code is 2 if nothing was written
-/// for lack of a confirmation.
+/// for lack of a confirmation, and 3 if some may not be back.
 #[derive(Parser)]
 struct Flags<S: Selection> {
     #[command(flatten)]
@@ -68,6 +74,16 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
     let client = client.in_datacenter(flags.datacenter.as_deref());
     let plan = client.get_json(&target.path("undo", &to)).await;
     let plan: Plan = plan.map_err(Failure::because("Error reading the history"))?;
+    let hint = match target.is_prefix || S::TABLE != "kv" {
+        true => "",
+        false => " For a prefix, add -recurse.",
+    };
+    if to.is_empty() && plan.index == plan.read_at {
+        let name = escape::line(&target.name);
+        return Err(Failure::Message(format!(
+            "The history has no change of \"{name}\", or no longer.{hint} {REMEDY}"
+        )));
+    }
     writeln!(io.out, "Back to index {}:", plan.index)?;
     write!(
         io.out,
@@ -92,21 +108,30 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
             )?;
         }
     }
-    if plan.index < plan.complete_since {
-        let since = plan.complete_since;
+    // A single row that changes is proven.
+    let has_gap = plan.index < plan.complete_since && (target.is_prefix || plan.count == 0);
+    if has_gap {
         writeln!(
             io.out,
-            "The history begins after index {since}. What was deleted until then does not come back."
+            "The history lacks changes up to index {}: it was off or full, or they have expired. More may have been deleted than is listed.",
+            plan.complete_since
         )?;
     }
+    let is_complete = !has_gap && plan.unknown.is_empty() && plan.locked.is_empty();
+    let finish = |io: &mut Io<'_>, success: String| -> CommandResult {
+        if is_complete {
+            writeln!(io.out, "{success}")?;
+            return Ok(0);
+        }
+        writeln!(
+            io.out,
+            "Changed {}, which may not be all. {REMEDY}",
+            plan.count
+        )?;
+        Ok(INCOMPLETE)
+    };
     if plan.count == 0 {
-        let hint = if target.is_prefix || S::TABLE != "kv" {
-            ""
-        } else {
-            " For a prefix, add -recurse."
-        };
-        writeln!(io.out, "Nothing to undo.{hint}")?;
-        return Ok(0);
+        return finish(io, format!("Nothing to undo.{hint}"));
     }
     let read_at = flags.unchanged_since.unwrap_or(plan.read_at);
     let again = format!("-yes -index={} -unchanged-since={read_at}", plan.index);
@@ -142,12 +167,13 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
         }
         difference::write(&client, plan.differences).await?;
     }
-    writeln!(
-        io.out,
-        "Success! Changed {} back to index {}",
-        plan.count, plan.index
-    )?;
-    Ok(0)
+    finish(
+        io,
+        format!(
+            "Success! Changed {} back to index {}",
+            plan.count, plan.index
+        ),
+    )
 }
 
 fn parse_time(text: &str) -> Result<Timestamp, Failure> {

@@ -51,6 +51,9 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         .api
         .client(io)?
         .in_datacenter(flags.datacenter.as_deref());
+    if let (Some(id), Some(_)) = (flags.accessor_id, flags.rate) {
+        refuse_secret(&client, id).await?;
+    }
     let mut entry = read(&client).await?;
     let mut clients = entry["config"]["Clients"]
         .as_array()
@@ -99,6 +102,19 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }));
     write!(io.out, "{}", table::print(&rows))?;
     Ok(0)
+}
+
+/// Both IDs of a token look alike, and whoever may read the entry would see a secret one.
+async fn refuse_secret(client: &Client, id: Uuid) -> Result<(), Failure> {
+    let client = client.with_token(&id.to_string());
+    let client = client.map_err(Failure::because("Invalid -accessor-id"))?;
+    match client.get_json::<Value>("/v1/acl/token/self").await {
+        Ok(token) if token["SecretID"] == id.to_string() => Err(Failure::Usage(format!(
+            "That is the secret ID of a token: give -accessor-id={}",
+            token["AccessorID"].as_str().unwrap_or_default()
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// The entry, or a new one.

@@ -100,12 +100,21 @@ impl SnapshotAgent {
                 let leadership =
                     held.insert(Leadership::new(&client, &self.settings.lock_key).await?);
                 log(io, "Waiting for the lock");
-                leadership.acquire().await?;
+                let withdraw = async {
+                    // Another one holds the lock, and its check replaces a critical one of this process.
+                    sleep(RETRY_PAUSE).await;
+                    self.withdraw_report().await;
+                    std::future::pending().await
+                };
+                tokio::select! {
+                    acquired = leadership.acquire() => acquired?,
+                    () = withdraw => {}
+                }
                 log(io, "Acquired the lock");
                 tokio::select! {
                     why = leadership.lost() => {
                         // Its successor reports from now on.
-                        let _ = self.put(&format!("/v1/agent/check/deregister/{}", self.check("saving")), None).await;
+                        self.withdraw_report().await;
                         Err::<(), _>(format!("lost the lock: {why}"))
                     }
                     failures = self.save_at_interval(storage, io) => Err(format!("gave up the lock after {failures} failures")),
@@ -198,17 +207,27 @@ impl SnapshotAgent {
 
     /// Sets the check of the holder of the lock.
     async fn report(&self, status: &str, output: &str) -> Result<(), Error> {
+        let path = format!("/v1/agent/check/update/{}", self.check("saving"));
+        let update = || self.put(&path, Some(json!({"Status": status, "Output": output})));
+        if update().await.is_ok() {
+            return Ok(());
+        }
+        // An output reaches the catalog at once only with a change of the status.
         let check = json!({
             "ID": format!("{}:saving", self.id),
             "ServiceID": self.id,
             "Name": "Consul Snapshot Agent Saving Snapshots",
             "TTL": print(self.settings.interval.0.saturating_mul(2).saturating_add(DOWNLOAD_TIME_MAX)),
-            "Status": status,
+            "Status": "passing",
         });
         self.put("/v1/agent/check/register", Some(check)).await?;
-        let path = format!("/v1/agent/check/update/{}", self.check("saving"));
-        self.put(&path, Some(json!({"Status": status, "Output": output})))
-            .await
+        update().await
+    }
+
+    /// Removes that check, if there is one.
+    async fn withdraw_report(&self) {
+        let path = format!("/v1/agent/check/deregister/{}", self.check("saving"));
+        let _ = self.put(&path, None).await;
     }
 
     /// The ID of a check, for a path.

@@ -305,7 +305,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("services", Used),
     ("session_ttl_min", Used),
     ("skip_leave_on_interrupt", Used),
-    ("snapshot_agent", Warned(ENTERPRISE)),
+    ("snapshot_agent", Warned("it is for `agent snapshot agent -config-file`")),
     ("start_join", Renamed("retry_join")),
     ("start_join_wan", Renamed("retry_join_wan")),
     ("sync_coordinate_interval_min", Ignored(NOT_CONFIGURABLE)),

@@ -147,6 +147,7 @@ impl Store {
 
     /// The largest groups of keys with a prefix: folders, or names that are equal up to a number or a separator.
     fn groups_below(&self, prefix: &str, since: u64) -> Vec<StatePart> {
+        // Each has the name of its first key.
         let mut groups: BTreeMap<String, StatePart> = BTreeMap::new();
         for entry in self.tables.kv.entries.with_prefix(prefix) {
             let (key, start) = (entry.key(), prefix.len());
@@ -159,13 +160,19 @@ impl Store {
                 } else {
                     prefix
                 };
-                groups.entry(name.to_owned()).or_default();
+                let first = || StatePart::default().named(key);
+                groups.entry(name.to_owned()).or_insert_with(first);
             }
             if let Some(group) = groups.get_mut(name) {
                 group.add(bytes_of_key(&entry), entry.meta().create_index > since);
             }
         }
-        keep_largest(groups.into_iter().map(|(name, part)| part.named(&name)))
+        keep_largest(groups.into_iter().map(|(name, part)| {
+            match part.count == 1 && !name.ends_with('/') {
+                true => part,
+                false => part.named(&name),
+            }
+        }))
     }
 }
 

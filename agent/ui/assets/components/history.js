@@ -12,7 +12,7 @@ import { button, section, time } from "./parts.js";
 /** @typedef {Record<string, unknown> | null} Version */
 /** @typedef {{Name: string, Before: Version, After: Version}} Difference */
 /** @typedef {{Index: number, Time: string, AccessorID: string | null, Differences: Difference[]}} Edit */
-/** @typedef {{Index: number, ReadAt: number, Count: number, Differences: Difference[], Unknown: string[], Locked: string[]}} Plan */
+/** @typedef {{Index: number, ReadAt: number, CompleteSince: number, Count: number, Differences: Difference[], Unknown: string[], Locked: string[]}} Plan */
 
 /** A blocking query would search the history at each write of any key. */
 const REFRESH_MS = 3_000;
@@ -111,7 +111,7 @@ function askToUndo({ dc, say }, question, name, { to, recurse }) {
 }
 
 /** @param {Plan} plan */
-function preview({ Index, Count, Differences, Unknown, Locked }) {
+function preview({ Index, CompleteSince, Count, Differences, Unknown, Locked }) {
   const [first] = Differences;
   const stay = (/** @type {string[]} */ names, /** @type {string} */ why) =>
     names.length > 0 ? h("p", null, `These stay, because ${why}: ${names.slice(0, SHOWN_MAX).join(", ")}`) : null;
@@ -126,6 +126,9 @@ function preview({ Index, Count, Differences, Unknown, Locked }) {
         ),
     stay(Unknown, "the history lacks their earlier value"),
     stay(Locked, "a session holds them"),
+    Index < CompleteSince
+      ? h("p", null, `The history lacks changes up to index ${CompleteSince}, so more may have been deleted.`)
+      : null,
   ];
 }
 
