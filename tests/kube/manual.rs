@@ -196,7 +196,7 @@ echo '  nodeSelector: {{kubernetes.io/hostname: {}}}' >>deploy/samples/node-agen
         "Join virtual machines to a cluster on Kubernetes",
     );
     let script = shell(&env, &format!("{ssh}\n{join}"));
-    assert!(script.contains("agent.json") && script.contains("vm-1"));
+    assert!(script.contains("put agent.json"), "{script}");
     delete("hybrid");
 
     follow(&env, "docs/kubernetes/catalog-sync.md", "Turn it on");
