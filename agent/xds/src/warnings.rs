@@ -1,5 +1,7 @@
 //! The fields of config entries that are accepted, but that no proxy applies.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use crate::model::{
@@ -152,8 +154,15 @@ fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
         if !ingress::has_complete_sds(&settings, listener) {
             warnings.push(format!("Listeners[{at}] {}", ingress::INCOMPLETE_SDS));
         }
+        let mut owners = BTreeMap::new();
         for (number, service) in listener.services.iter().enumerate() {
             let place = format!("Listeners[{at}].Services[{number}]");
+            for host in &service.hosts {
+                let first = *owners.entry(host.to_lowercase()).or_insert(number);
+                if first != number {
+                    warnings.push(format!("{place}.Hosts has {host:?}, which leads to Services[{first}]: give each host to one service"));
+                }
+            }
             warnings.extend(mistakes::of_headers(&place, &service.headers));
             if !service.hosts.iter().all(|host| is_one_line(host)) {
                 warnings.push(format!(

@@ -234,8 +234,16 @@ impl AffectedEntries {
                 // A TCP listener can pass any protocol on, if there is no routing.
                 let passed_on = !self.strictly && wanted == "tcp" && starts_with_resolver;
                 if protocol != wanted && !passed_on {
+                    let remedy = match self.strictly {
+                        true => String::new(),
+                        false => format!(
+                            ": remove it from port {} of the ingress-gateway {:?} first",
+                            listener["Port"],
+                            text(gateway, "Name")
+                        ),
+                    };
                     return Err(format!(
-                        "service {name:?} has protocol {protocol:?}, which does not match defined listener protocol {wanted:?}"
+                        "service {name:?} has protocol {protocol:?}, which does not match defined listener protocol {wanted:?}{remedy}"
                     ));
                 }
             }

@@ -90,7 +90,7 @@ fn add_service(
     clusters.into_iter().map(chain).collect()
 }
 
-/// Adds a cluster for each address of a destination, or for the service and each of its subsets. Returns their names.
+/// Adds a cluster for each address of a destination, and for the service and each of its subsets. Returns their names.
 fn add_clusters(
     builder: &mut Builder<'_>,
     linked: &GatewayService,
@@ -109,6 +109,8 @@ fn add_clusters(
         cluster
     };
     let mut names = Vec::new();
+    // A registered service of this name is served, too.
+    let has_instances = destination.is_none() || linked.service_kind == "service";
     if let Some(destination) = destination {
         for address in destination
             .addresses
@@ -123,7 +125,8 @@ fn add_clusters(
                 names.push(name);
             }
         }
-    } else {
+    }
+    if has_instances {
         for (subset, settings) in &builder.served_subsets(service, resolver) {
             let name = builder.sni(service, subset, datacenter);
             if !builder.has_cluster(&name) {

@@ -209,3 +209,31 @@ fn server_names_that_differ_in_case_share_a_filter_chain() {
     let chains = served.get(Kind::Listener, "")["filter_chains"].as_array();
     assert_eq!(chains.unwrap().len(), 1);
 }
+
+#[test]
+fn a_host_of_two_services_is_warned_about() {
+    let services = json!([{"Name": "a", "Hosts": ["p.test"]}, {"Name": "b", "Hosts": ["P.test"]}]);
+    let listener = json!({"Port": 80, "Protocol": "http", "Services": services});
+    let found =
+        warnings(&json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]}));
+    assert_eq!(found.len(), 1);
+    assert!(found[0].starts_with("Listeners[0].Services[1].Hosts"));
+}
+
+#[test]
+fn a_destination_leaves_the_service_of_its_name_reachable() {
+    let mut world = World::default();
+    world.instance(
+        "dc1",
+        "10.0.0.2",
+        sidecar("bank", json!({})),
+        agent_state::CheckStatus::Passing,
+    );
+    let destination = json!({"Addresses": ["bank.test"], "Port": 443});
+    world.entry(json!({"Kind": "service-defaults", "Name": "bank", "Destination": destination}));
+    world.entry(
+        json!({"Kind": "terminating-gateway", "Name": "exit", "Services": [{"Name": "bank"}]}),
+    );
+    let served = world.serve(&gateway("terminating-gateway", "exit", json!({})));
+    assert_eq!(served.names(Kind::Cluster).len(), 2);
+}

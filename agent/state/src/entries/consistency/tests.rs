@@ -184,17 +184,18 @@ fn listeners_must_match_the_protocol_of_their_services() {
         "service \"web\" has protocol \"http\", which does not match defined listener protocol \"tcp\""
     );
     written(&[ingress("tcp", "web")], defaults("web", "http")).unwrap();
+    let with_remedy = "service \"web\" has protocol \"tcp\", which does not match defined listener protocol \"http\": remove it from port 80 of the ingress-gateway \"in\" first";
     assert_eq!(
         refused(
             &[ingress("http", "web"), defaults("web", "http")],
             defaults("web", "tcp")
         ),
-        "service \"web\" has protocol \"tcp\", which does not match defined listener protocol \"http\""
+        with_remedy
     );
     let all = vec![ingress("http", "web"), global("http")];
     assert_eq!(
         kept(all, "proxy-defaults", "global").unwrap_err(),
-        "service \"web\" has protocol \"tcp\", which does not match defined listener protocol \"http\""
+        with_remedy
     );
 }
 
