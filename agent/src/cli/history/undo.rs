@@ -125,7 +125,7 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
         }
         writeln!(
             io.out,
-            "Changed {}, which may not be all. {REMEDY}",
+            "Wrote {} changes, which may not be all. {REMEDY}",
             plan.count
         )?;
         Ok(INCOMPLETE)
@@ -170,7 +170,7 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
     finish(
         io,
         format!(
-            "Success! Changed {} back to index {}",
+            "Success! Wrote {} changes to go back to index {}",
             plan.count, plan.index
         ),
     )

@@ -58,7 +58,11 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let opening = "Error opening snapshot file";
     let is_job = flags.report.is_some();
     let location = Location::new(file, &flags.s3, is_job, io).map_err(Failure::because(opening))?;
-    let bytes = location.read().await.map_err(Failure::because(opening))?;
+    let bytes = match flags.prefix {
+        Some(_) => location.read_any().await,
+        None => location.read().await,
+    };
+    let bytes = bytes.map_err(Failure::because(opening))?;
     let failed = "Error restoring snapshot";
     let found = sha256(&bytes);
     let differs = |wanted: &&String| !wanted.trim().eq_ignore_ascii_case(&found);
