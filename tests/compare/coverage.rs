@@ -69,9 +69,11 @@ fn every_key_that_has_an_effect_is_validated() {
             key,
             "acl.enable_insecure_jwks"
                 | "join_before_bootstrap"
+                | "limits.state_quota"
                 | "recursor"
                 | "performance.request_threads"
         ) || key.starts_with("audit.")
+            || key.starts_with("history.")
             || key.starts_with("quorum_recovery.")
             || key.starts_with("raft_clone.")
             || key.starts_with("raft_set_aside.")
