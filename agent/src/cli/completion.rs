@@ -250,9 +250,12 @@ mod tests {
             ]
         );
         assert_eq!(offered("agent kv g"), ["get"]);
-        assert_eq!(offered("agent operator "), ["autopilot", "raft", "usage"]);
+        assert_eq!(
+            offered("agent operator "),
+            ["autopilot", "limit", "raft", "usage"]
+        );
         assert_eq!(offered("agent operator raft l"), ["list-peers"]);
-        assert_eq!(offered("agent operator usage "), ["instances"]);
+        assert_eq!(offered("agent operator usage "), ["instances", "state"]);
         assert_eq!(offered("agent completion "), ["bash", "fish", "zsh"]);
         assert_eq!(offered("agent acl tok"), ["token"]);
         assert_eq!(offered("agent acl token cl"), ["clone"]);

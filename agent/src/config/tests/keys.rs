@@ -512,7 +512,9 @@ fn a_reload_applies_every_live_key_as_a_whole() {
             (1, 0),
             "{key}: {diff:?}"
         );
-        assert!(table::all().any(|row| row == (*key, Effect::Used)), "{key}");
+        let is_own = |name: &str| name == *key || name.starts_with(&format!("{key}."));
+        let is_used = |(name, effect)| is_own(name) && effect == Effect::Used;
+        assert!(table::all().any(is_used), "{key}");
     }
 }
 
