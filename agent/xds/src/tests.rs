@@ -221,8 +221,10 @@ impl World {
                 ))
             }
             Need::GatewayServices(gateway) => {
-                let known = self.names(ServiceGroup::Mesh, "dc1").into_iter();
-                let known: Vec<_> = known
+                let rows = self.in_datacenter("dc1");
+                let names: BTreeSet<_> = rows.filter_map(|row| row.service.mesh_target()).collect();
+                let known: Vec<_> = names
+                    .into_iter()
                     .map(|name| RegisteredService {
                         name,
                         in_mesh: true,
