@@ -20,10 +20,14 @@ pub(super) struct Inputs {
     /// The secret of the token that has registered a local proxy.
     registrant: Option<Arc<str>>,
     all: BTreeMap<Arc<Topic>, Input>,
+    /// Whether any of them may have a trouble.
+    has_troubles: bool,
 }
 
 struct Input {
     subscription: Subscription,
+    /// Of the subscription, at the last look.
+    version: u64,
     seen: Option<Arc<Observation>>,
     trouble: Option<Trouble>,
 }
@@ -47,6 +51,7 @@ impl Inputs {
             holder: None,
             registrant: None,
             all: BTreeMap::new(),
+            has_troubles: false,
         }
     }
 
@@ -99,7 +104,12 @@ impl Inputs {
     pub(super) fn refresh(&mut self) -> Changes {
         let mut changes = Changes::default();
         let (mut has_arrived, mut is_missing) = (false, false);
+        self.has_troubles = false;
         for (topic, input) in &mut self.all {
+            let version = std::mem::replace(&mut input.version, input.subscription.version());
+            if version == input.version && input.seen.is_some() && input.trouble.is_none() {
+                continue;
+            }
             let (latest, trouble) = input.subscription.latest();
             if let Some(Trouble::SomeHidden(text) | Trouble::AllHidden(text)) = &trouble
                 && trouble != input.trouble
@@ -109,6 +119,7 @@ impl Inputs {
             // A new subscriber does not start with what a deleted token has read last.
             let is_stale =
                 input.seen.is_none() && matches!(trouble, Some(Trouble::ReaderRefused(_)));
+            self.has_troubles |= trouble.is_some();
             input.trouble = trouble;
             let Some(latest) = latest.filter(|_| !is_stale) else {
                 is_missing |= matches!(**topic, Topic::Need(_));
@@ -148,7 +159,8 @@ impl Inputs {
 
     /// What is wrong with the watches.
     pub(super) fn troubles(&self) -> impl Iterator<Item = &Trouble> {
-        self.all.values().filter_map(|input| input.trouble.as_ref())
+        let inputs = self.has_troubles.then(|| self.all.values());
+        (inputs.into_iter().flatten()).filter_map(|input| input.trouble.as_ref())
     }
 
     /// Says what an incomplete configuration waits for.
@@ -181,6 +193,7 @@ impl Inputs {
         let topic = subscription.topic().clone();
         let input = Input {
             subscription,
+            version: 0,
             seen: None,
             trouble: None,
         };

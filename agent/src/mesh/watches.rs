@@ -83,6 +83,8 @@ struct Watch {
     topic: Arc<Topic>,
     audience: Audience,
     state: Mutex<State>,
+    /// Counts the changes of the observation and the trouble, so that subscribers need the lock only after one.
+    version: AtomicU64,
     /// Notified when the subscriber whose token is in use has gone.
     reader_left: Notify,
 }
@@ -138,6 +140,7 @@ impl Watches {
                         topic: topic.clone(),
                         audience: audience.clone(),
                         state: Mutex::new(state),
+                        version: AtomicU64::new(0),
                         reader_left: Notify::new(),
                     });
                     let task = self.node.env().threads.pooled(watch.clone().run());
@@ -161,6 +164,11 @@ impl Subscription {
 
     pub(super) fn audience(&self) -> &Audience {
         &self.watch.audience
+    }
+
+    /// Changes with [`Subscription::latest`].
+    pub(super) fn version(&self) -> u64 {
+        self.watch.version.load(Ordering::Acquire)
     }
 
     /// The latest observation, if there is one yet, and what is wrong with it.
@@ -322,7 +330,7 @@ impl Watch {
         let mut state = lock(&self.state);
         if state.trouble != trouble {
             state.trouble = trouble;
-            state.notify();
+            self.notify(&state);
         }
     }
 
@@ -334,13 +342,12 @@ impl Watch {
         }
         let mut state = lock(&self.state);
         state.latest = Some(Arc::new(observation));
-        state.notify();
+        self.notify(&state);
     }
-}
 
-impl State {
-    fn notify(&self) {
-        for subscriber in self.subscribers.values() {
+    fn notify(&self, state: &State) {
+        self.version.fetch_add(1, Ordering::Release);
+        for subscriber in state.subscribers.values() {
             subscriber.changed.notify_one();
         }
     }

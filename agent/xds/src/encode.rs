@@ -12,6 +12,9 @@ use sha2::{Digest as _, Sha256};
 /// What precedes the name of a message in a type URL.
 pub(crate) const TYPE_PREFIX: &str = "type.googleapis.com/";
 
+/// Size of most resources as JSON, at most.
+const USUAL_JSON_BYTES: usize = 2048;
+
 /// Decoded when the first proxy connects.
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let descriptors = include_bytes!("../descriptors/envoy.binpb");
@@ -165,7 +168,9 @@ impl Encoder {
         draft: &Draft,
     ) -> Result<Arc<Resource>, Error> {
         let content = (kind as u8, &draft.json, &draft.fallback);
-        let version = hash(&serde_json::to_vec(&content)?);
+        let mut text = Vec::with_capacity(USUAL_JSON_BYTES);
+        serde_json::to_writer(&mut text, &content)?;
+        let version = hash(&text);
         let known = self.known().by_version.get(&version).map(Weak::upgrade);
         if let Some(Some(resource)) = known {
             return Ok(resource);

@@ -70,7 +70,7 @@ impl Stream {
             || self.of(Kind::Listener).is_in_flight();
         for (kind, subscription) in Kind::ALL.into_iter().zip(&mut self.types) {
             let is_awaited = matches!(kind, Kind::Endpoints | Kind::Secret);
-            subscription.slots.retain(|name, slot| {
+            subscription.slots_mut().retain(|name, slot| {
                 match resources.remove(&(kind, name.clone())) {
                     Some(resource) => slot.want(resource, generation),
                     // A cluster or listener of the last configuration may still need it to finish warming.
@@ -136,7 +136,7 @@ impl Stream {
         {
             return Ok(rejection);
         }
-        let others = self.of(kind).slots.iter();
+        let others = self.of(kind).slots().iter();
         let others = others.filter(|(_, slot)| slot.wanted.is_none());
         let bytes: usize = others.clone().map(|(name, _)| name.len()).sum();
         if bytes > OTHER_NAMES_BYTES_MAX || others.count() > OTHER_NAMES_MAX {
@@ -150,11 +150,12 @@ impl Stream {
         if !self.is_configured {
             return None;
         }
+        self.types.iter_mut().for_each(Subscription::settle);
         Kind::ALL.into_iter().find_map(|kind| self.respond(kind))
     }
 
     fn want(&mut self, resource: Arc<Resource>) {
-        let slots = &mut self.types[resource.kind as usize].slots;
+        let slots = self.types[resource.kind as usize].slots_mut();
         let slot = slots.entry(resource.name.clone()).or_default();
         slot.want(resource, self.generation);
     }
@@ -189,7 +190,8 @@ impl Stream {
         let listeners = self.of(Kind::Listener);
         let parts = [Kind::Listener, Kind::Route, Kind::Secret];
         // On a new stream, the first request of a type may still be on its way. It precedes every reply.
-        let is_known = |of: &Subscription| of.is_started || of.slots.is_empty() || self.has_replied;
+        let is_known =
+            |of: &Subscription| of.is_started || of.slots().is_empty() || self.has_replied;
         let mut parts = parts.into_iter().map(|kind| self.of(kind));
         listeners.is_started
             && listeners.unwanted().next().is_none()
@@ -214,7 +216,7 @@ impl Stream {
             Kind::Cluster => {
                 let backlog = self.cluster_backlog(|_| true);
                 let is_unused = self.are_references_current();
-                removed.retain(|name| is_unused && backlog.follows(&subscription.slots[name]));
+                removed.retain(|name| is_unused && backlog.follows(&subscription.slots()[name]));
                 // An aggregate cluster does not warm: it would take over before its members have endpoints.
                 let members = self.cluster_backlog(|one| !one.is_aggregate);
                 if self.is_running {
@@ -227,7 +229,7 @@ impl Stream {
                 unsent.retain(|(slot, one)| {
                     backlog.admits(slot) || one.has_intentions && is_needed(slot)
                 });
-                removed.retain(|name| backlog.follows(&subscription.slots[name]));
+                removed.retain(|name| backlog.follows(&subscription.slots()[name]));
                 is_due &= backlog.is_empty() && !self.of(Kind::Cluster).awaits_first_response();
             }
             Kind::Endpoints | Kind::Secret => {}
@@ -265,10 +267,13 @@ impl Stream {
         let [_, _, endpoints, _, routes] = &mut self.types;
         match kind {
             Kind::Cluster => resources.iter().for_each(|cluster| {
-                endpoints.slots.get_mut(&cluster.name).map(Slot::outdate);
+                endpoints
+                    .slots_mut()
+                    .get_mut(&cluster.name)
+                    .map(Slot::outdate);
             }),
             Kind::Listener if !resources.is_empty() => {
-                routes.slots.values_mut().for_each(Slot::outdate);
+                routes.slots_mut().values_mut().for_each(Slot::outdate);
             }
             _ => {}
         }

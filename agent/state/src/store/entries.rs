@@ -37,10 +37,12 @@ pub enum ConfigEntryCommand {
     },
 }
 
+const INTENTIONS: &str = entries::intentions::KIND;
+
 type Key = (Arc<str>, Arc<str>);
 
 /// The table of config entries.
-#[derive(Clone, Default, PartialEq)]
+#[derive(Clone, Default)]
 pub(super) struct Entries {
     /// By kind, then by name in lower case.
     pub(super) rows: OrdMap<Key, Arc<ConfigEntry>>,
@@ -48,6 +50,14 @@ pub(super) struct Entries {
     pub(super) index: u64,
     /// The last index that changed a terminating gateway.
     pub(super) gateways: u64,
+    /// No entry but intentions has changed after this index. Snapshots do not store it.
+    beyond_intentions: u64,
+}
+
+impl PartialEq for Entries {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.rows, self.index, self.gateways) == (&other.rows, other.index, other.gateways)
+    }
 }
 
 /// The config entries, optionally with a proposed change applied.
@@ -98,6 +108,7 @@ impl Entries {
             rows: rows.collect(),
             index,
             gateways,
+            beyond_intentions: index,
         }
     }
 
@@ -205,6 +216,9 @@ impl Entries {
 
     fn changed(&mut self, change: &mut Change<'_>, kind: &str, name: Arc<str>) {
         self.index = change.index;
+        if kind != INTENTIONS {
+            self.beyond_intentions = change.index;
+        }
         change.changed_topics.entries();
         if kind == gateways::TERMINATING {
             self.gateways = change.index;
@@ -250,5 +264,22 @@ impl Entries {
 
     pub(super) fn indexes(&self) -> Indexes {
         Indexes::same(self.index)
+    }
+
+    /// For a result that does not depend on intentions. They change most often, and each proxy watches dozens of entries.
+    pub(super) fn indexes_without_intentions(&self) -> Indexes {
+        Indexes {
+            shown: self.index,
+            changed: self.beyond_intentions,
+        }
+    }
+
+    /// For one entry of a kind.
+    pub(super) fn indexes_of_kind(&self, kind: &str) -> Indexes {
+        if kind == INTENTIONS {
+            self.indexes()
+        } else {
+            self.indexes_without_intentions()
+        }
     }
 }

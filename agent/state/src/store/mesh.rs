@@ -65,8 +65,12 @@ impl Tables {
                 let own = self.cluster_id.map(|(id, _)| id);
                 let foreign = self.ca.cluster_id().filter(|id| Some(*id) != own);
                 let domain = foreign.map_or(0, |_| self.ca.roots_index);
-                let entries = self.entries.index.max(domain);
-                entries.max(self.virtual_ips.counters.index)
+                let others = domain.max(self.virtual_ips.counters.index);
+                let entries = self.entries.indexes_without_intentions();
+                return Indexes {
+                    shown: entries.shown.max(others),
+                    changed: entries.changed.max(others),
+                };
             }
             Query::GatewayServices { .. } | Query::ExportedServices => {
                 self.entries.index.max(catalog.services)

@@ -485,7 +485,8 @@ impl Tables {
             }
             Query::PreparedQueries | Query::PreparedQuery { .. } => self.prepared.indexes(),
             Query::Coordinates | Query::NodeCoordinate { .. } => self.coordinates.indexes(),
-            Query::Entries { .. } | Query::Entry { .. } => self.entries.indexes(),
+            Query::Entries { .. } => self.entries.indexes(),
+            Query::Entry { kind, .. } => self.entries.indexes_of_kind(kind),
             Query::Chain(_)
             | Query::GatewayServices { .. }
             | Query::IngressHealth { .. }

@@ -73,7 +73,9 @@ impl<'a> Builder<'a> {
                     self.add(Kind::Cluster, cluster);
                     continue;
                 }
-                cluster["transport_socket"] = self.target_tls(target);
+                if self.view.is_complete() {
+                    cluster["transport_socket"] = self.target_tls(target);
+                }
                 let endpoints = self.endpoints_of(target);
                 match self.custom_cluster(chain, settings) {
                     Some(custom) => self.add_custom_cluster(custom, &cluster, settings, endpoints),

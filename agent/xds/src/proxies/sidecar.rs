@@ -27,6 +27,8 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     add_local_app(builder, protocol);
     match &builder.settings().envoy_public_listener_json {
         Some(text) => add_custom_public_listener(builder, text, protocol, &intentions),
+        // It needs no further fact, and would be thrown away.
+        None if !builder.view.is_complete() => {}
         None => add_public_listener(builder, protocol, &intentions),
     }
     let paths = &builder.proxy.expose.paths;

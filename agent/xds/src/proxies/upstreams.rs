@@ -31,6 +31,10 @@ pub(super) fn add(builder: &mut Builder<'_>, upstream: &Upstream) {
             return;
         };
         builder.add_clusters(chain, settings);
+        // The rest needs no further fact, and would be thrown away.
+        if !builder.view.is_complete() {
+            return;
+        }
         match custom
             .and_then(|text| builder.escape_hatch(chain, CUSTOM_LISTENER, text, Kind::Listener))
         {

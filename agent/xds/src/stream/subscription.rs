@@ -20,7 +20,9 @@ pub(super) struct Subscription {
     is_wildcard: bool,
     /// Whether the proxy has had a response, on this stream or an earlier one.
     pub(super) is_answered: bool,
-    pub(super) slots: BTreeMap<Arc<str>, Slot>,
+    slots: BTreeMap<Arc<str>, Slot>,
+    /// Whether nothing is unsent or unwanted, as far as known. Most changes concern one type, and skip the others so.
+    is_settled: bool,
     in_flight: Option<Batch>,
     /// The generation of the oldest change in that response; 0 if it has no resources.
     in_flight_since: u64,
@@ -183,6 +185,27 @@ impl Slot {
 }
 
 impl Subscription {
+    pub(super) fn slots(&self) -> &BTreeMap<Arc<str>, Slot> {
+        &self.slots
+    }
+
+    pub(super) fn slots_mut(&mut self) -> &mut BTreeMap<Arc<str>, Slot> {
+        self.is_settled = false;
+        &mut self.slots
+    }
+
+    /// Finds out whether nothing is unsent or unwanted.
+    pub(super) fn settle(&mut self) {
+        let is_settled = self.unsent().next().is_none() && self.unwanted().next().is_none();
+        self.is_settled = is_settled;
+    }
+
+    /// The subscribed slots that may be unsent or unwanted.
+    fn unsettled(&self) -> impl Iterator<Item = (&Arc<str>, &Slot)> {
+        let slots = (!self.is_settled).then(|| self.subscribed());
+        slots.into_iter().flatten()
+    }
+
     /// The slots that the proxy has subscribed to.
     fn subscribed(&self) -> impl Iterator<Item = (&Arc<str>, &Slot)> {
         let slots = self.slots.iter();
@@ -191,13 +214,13 @@ impl Subscription {
 
     /// The resources that the proxy has subscribed to, and lacks in their current version.
     pub(super) fn unsent(&self) -> impl Iterator<Item = (&Slot, &Arc<Resource>)> {
-        (self.subscribed()).filter_map(|(_, slot)| Some((slot, slot.unsent()?)))
+        (self.unsettled()).filter_map(|(_, slot)| Some((slot, slot.unsent()?)))
     }
 
     /// The names to list as removed: of a wildcard subscription those that are no longer wanted, and of any other those
     /// that the proxy waits for in vain.
     pub(super) fn unwanted(&self) -> impl Iterator<Item = &Arc<str>> {
-        let unwanted = self.subscribed().filter(|(_, slot)| slot.wanted.is_none());
+        let unwanted = self.unsettled().filter(|(_, slot)| slot.wanted.is_none());
         let due = unwanted.filter(|(_, slot)| slot.sent.is_some() == self.is_wildcard);
         due.map(|(name, _)| name)
     }
@@ -256,19 +279,22 @@ impl Subscription {
 
     /// Sends rejected resources again, unless a fallback has replaced them.
     pub(super) fn retry(&mut self) {
-        self.slots.values_mut().for_each(Slot::retry);
+        self.slots_mut().values_mut().for_each(Slot::retry);
     }
 
     /// Sends resources again whose fallback the proxy runs. Envoy accepts unchecked the secret that it has got last.
     pub(super) fn retry_replaced(&mut self) {
         if self.is_idle() {
-            let replaced = self.slots.values_mut().filter(|slot| slot.is_replaced());
+            let replaced = self
+                .slots_mut()
+                .values_mut()
+                .filter(|slot| slot.is_replaced());
             replaced.for_each(|slot| slot.trouble = Some(Trouble::Retried));
         }
     }
 
     pub(super) fn slot(&mut self, name: &str) -> &mut Slot {
-        self.slots.entry(name.into()).or_default()
+        self.slots_mut().entry(name.into()).or_default()
     }
 
     /// Records a response.
@@ -295,6 +321,10 @@ impl Subscription {
         kind: Kind,
         request: &DeltaDiscoveryRequest,
     ) -> Option<Rejection> {
+        // An acknowledgement alone leaves nothing more to send.
+        self.is_settled &= self.is_started
+            && request.error_detail.is_none()
+            && request.resource_names_subscribe.is_empty();
         let nonce = request.response_nonce.parse().ok();
         let replied = self.in_flight.take_if(|batch| Some(batch.nonce) == nonce);
         if let (Some(batch), None) = (&replied, &request.error_detail) {

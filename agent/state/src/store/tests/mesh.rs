@@ -36,6 +36,30 @@ fn begin() -> Command {
     Command::Virtual(VirtualIpCommand::Begin)
 }
 
+#[test]
+fn an_intention_wakes_no_query_for_a_chain_or_another_kind_of_entry() {
+    let entry = |kind: &str| Query::Entry {
+        kind: kind.to_owned(),
+        name: "web".to_owned(),
+    };
+    let chain = Query::Chain(Box::default());
+    let queries = [
+        chain,
+        entry("service-defaults"),
+        entry("service-intentions"),
+    ];
+    let mut f = Fixture::new();
+    f.apply(set(json!({"Kind": "service-defaults", "Name": "web"})));
+    let sources = json!([{"Name": "api", "Action": "allow"}]);
+    f.apply(set(
+        json!({"Kind": "service-intentions", "Name": "web", "Sources": sources}),
+    ));
+    assert_eq!(queries.each_ref().map(|query| f.shown(query)), [2, 2, 2]);
+    assert_eq!(queries.each_ref().map(|query| f.changed(query)), [1, 1, 2]);
+    f.apply(delete("service-defaults", "web"));
+    assert_eq!(queries.each_ref().map(|query| f.changed(query)), [3, 3, 3]);
+}
+
 impl Fixture {
     fn address(&self, service: &str) -> Option<String> {
         let service = service.to_owned();
