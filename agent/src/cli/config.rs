@@ -9,7 +9,7 @@ use serde_json::ser::PrettyFormatter;
 use super::api::{ApiFlags, ServerFlags};
 use super::document_file::DocumentFile;
 use super::{CommandResult, Failure, Io, command, escape, flags};
-use agent_client::{Response, escape_path, query};
+use agent_client::{Client, Response, escape_path, query};
 
 /// Begins the message about an entry that cannot be parsed.
 pub(super) const UNREADABLE: &str = "Failed to decode config entry input";
@@ -279,4 +279,32 @@ fn names(entry: &Value, document: &DocumentFile) -> Result<(String, String), Fai
         ("mesh", "") => Ok(("mesh".to_owned(), "mesh".to_owned())),
         (kind, name) => Ok((kind.to_owned(), name.to_owned())),
     }
+}
+
+/// Reads an object that may not exist.
+pub(super) async fn find(
+    client: &Client,
+    path: &str,
+) -> Result<Option<Value>, agent_client::Error> {
+    match client
+        .get_json::<serde_json::Map<String, Value>>(path)
+        .await
+    {
+        Ok(fields) => Ok(Some(fields.into())),
+        Err(agent_client::Error::Status {
+            status: hyper::StatusCode::NOT_FOUND,
+            ..
+        }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Writes an entry that [`find`] has returned, or a new one. False if it was changed or created meanwhile.
+pub(super) async fn write_if_unchanged(
+    client: &Client,
+    entry: &Value,
+) -> Result<bool, agent_client::Error> {
+    let index = entry["ModifyIndex"].as_u64().unwrap_or(0);
+    let path = format!("/v1/config?cas={index}");
+    client.put_json(&path, entry.to_string().into()).await
 }

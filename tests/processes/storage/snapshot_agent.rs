@@ -129,4 +129,14 @@ fn a_file_of_consuls_settings_saves_to_s3_and_a_prefix_comes_back_from_there() {
         agent.cli(&["kv", "get", "-recurse"]).success(),
         "app/a:saved\nother:later\n"
     );
+
+    let session = agent
+        .http()
+        .put("/v1/session/create", "")
+        .expect("a response");
+    let session = session.json()["ID"].as_str().expect("an ID").to_owned();
+    agent.put(&format!("/v1/kv/app/a?acquire={session}"), "locked");
+    let partial = agent.cli(&["snapshot", "restore", "-prefix=app/", "-yes", &saved]);
+    assert!(partial.stdout.contains("holds them: app/a"), "{partial:?}");
+    assert_eq!(partial.code, Some(3));
 }

@@ -1,10 +1,10 @@
 //! `agent connect expose`: adds a service to an ingress gateway, and allows the gateway to reach it.
 
 use clap::Parser;
-use hyper::StatusCode;
 use serde_json::{Value, json};
 
 use crate::cli::api::{ApiFlags, ServerFlags};
+use crate::cli::config::{find, write_if_unchanged};
 use crate::cli::{CommandResult, Failure, Io, flags};
 use agent_client::{Client, Response, escape_path, query};
 
@@ -54,13 +54,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let entry = find(&client, &path).await.map_err(failed)?;
     let mut entry = entry.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
     add_service(&mut entry, service, &flags)?;
-    let path = format!(
-        "/v1/config?cas={}",
-        entry["ModifyIndex"].as_u64().unwrap_or(0)
-    );
-    let written = client
-        .put_json::<bool>(&path, entry.to_string().into())
-        .await;
+    let written = write_if_unchanged(&client, &entry).await;
     if !written.map_err(Failure::because("Error writing ingress config entry"))? {
         let text = "Ingress config entry was changed while attempting to update, please try again.";
         return Err(Failure::Message(text.to_owned()));
@@ -136,19 +130,4 @@ async fn allow(client: &Client, gateway: &str, service: &str, io: &mut Io<'_>) -
         "Successfully set up intention for {gateway:?} -> {service:?}"
     )?;
     Ok(0)
-}
-
-/// Reads an object that may not exist.
-async fn find(client: &Client, path: &str) -> Result<Option<Value>, agent_client::Error> {
-    match client
-        .get_json::<serde_json::Map<String, Value>>(path)
-        .await
-    {
-        Ok(fields) => Ok(Some(fields.into())),
-        Err(agent_client::Error::Status {
-            status: StatusCode::NOT_FOUND,
-            ..
-        }) => Ok(None),
-        Err(error) => Err(error),
-    }
 }

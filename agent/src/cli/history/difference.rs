@@ -16,6 +16,15 @@ use agent_state::KvEntry;
 /// Exit code if the user has not confirmed a change.
 pub(in crate::cli) const UNCONFIRMED: u8 = 2;
 
+/// Exit code if some rows may not be back.
+pub(in crate::cli) const INCOMPLETE: u8 = 3;
+
+/// Why a row with a session stays.
+pub(in crate::cli) const LOCKED: &str = "a session holds them";
+
+/// Most names in a list of rows that stay.
+const NAMES_MAX: usize = 20;
+
 /// Most rows that are printed, most lines of each, and most characters of a line.
 const ROWS_MAX: usize = 100;
 const LINES_MAX: usize = 20;
@@ -195,4 +204,28 @@ pub(in crate::cli) async fn write(
         }
         left = failed.into_iter().map(|(_, one)| one).collect();
     }
+}
+
+/// Lists the rows that stay as they are, if there are any.
+pub(in crate::cli) fn print_staying(names: &[String], why: &str) -> String {
+    if names.is_empty() {
+        return String::new();
+    }
+    let more = if names.len() > NAMES_MAX {
+        " and more"
+    } else {
+        ""
+    };
+    let names = names[..names.len().min(NAMES_MAX)].join(", ");
+    format!(
+        "These stay, because {why}: {}{more}\n",
+        escape::line(&names)
+    )
+}
+
+/// The refusal after a write that the preview has not shown.
+pub(in crate::cli) fn written_meanwhile() -> Failure {
+    let text =
+        "Nothing was written, because somebody has written meanwhile: look at the difference again";
+    Failure::Message(text.into())
 }

@@ -14,14 +14,8 @@ use crate::cli::{CommandResult, Failure, Io, escape, flags};
 /// Longest time for a request. An undo of many keys is one command.
 const TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Exit code if some rows may not be back.
-const INCOMPLETE: u8 = 3;
-
-/// What to do then.
+/// What to do if some rows may not be back.
 const REMEDY: &str = "For keys that the history lacks: agent snapshot restore -prefix=PREFIX FILE";
-
-/// Most names in a list of rows that stay.
-const NAMES_MAX: usize = 20;
 
 /// Takes keys or config entries back to an index or a time; without one, to before their last change. Shows the
 /// difference and asks first. Refuses if one of them was written meanwhile. The exit code is 2 if nothing was written
@@ -92,21 +86,9 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
     )?;
     for (names, why) in [
         (&plan.unknown, "the history lacks their earlier value"),
-        (&plan.locked, "a session holds them"),
+        (&plan.locked, difference::LOCKED),
     ] {
-        if !names.is_empty() {
-            let more = if names.len() > NAMES_MAX {
-                " and more"
-            } else {
-                ""
-            };
-            let names = names[..names.len().min(NAMES_MAX)].join(", ");
-            writeln!(
-                io.out,
-                "These stay, because {why}: {}{more}",
-                escape::line(&names)
-            )?;
-        }
+        write!(io.out, "{}", difference::print_staying(names, why))?;
     }
     // A single row that changes is proven.
     let has_gap = plan.index < plan.complete_since && (target.is_prefix || plan.count == 0);
@@ -128,7 +110,7 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
             "Wrote {} changes, which may not be all. {REMEDY}",
             plan.count
         )?;
-        Ok(INCOMPLETE)
+        Ok(difference::INCOMPLETE)
     };
     if plan.count == 0 {
         return finish(io, format!("Nothing to undo.{hint}"));
@@ -138,9 +120,6 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
     if !flags::on(flags.yes) && !difference::confirm(&again, io)? {
         return Ok(difference::UNCONFIRMED);
     }
-    let changed = || {
-        Failure::Message("Nothing was written, because somebody has written meanwhile: look at the difference again".into())
-    };
     if S::TABLE == "kv" {
         let params = [
             ("to", plan.index),
@@ -153,7 +132,7 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
         );
         let done = client.put_json::<bool>(&path, bytes::Bytes::new()).await;
         if !done.map_err(Failure::because("Error undoing"))? {
-            return Err(changed());
+            return Err(difference::written_meanwhile());
         }
     } else {
         let now = client
@@ -163,7 +142,7 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
         if now.differences != plan.differences
             || plan.differences.iter().any(|one| one.cas() > read_at)
         {
-            return Err(changed());
+            return Err(difference::written_meanwhile());
         }
         difference::write(&client, plan.differences).await?;
     }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::cli::api::ApiFlags;
+use crate::cli::config::{find, write_if_unchanged};
 use crate::cli::{CommandResult, Failure, Io, flags, table};
 use agent_client::Client;
 use agent_state::entries::rate_limit::{KIND, NAME};
@@ -54,7 +55,9 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     if let (Some(id), Some(_)) = (flags.accessor_id, flags.rate) {
         refuse_secret(&client, id).await?;
     }
-    let mut entry = read(&client).await?;
+    let entry = find(&client, &format!("/v1/config/{KIND}/{NAME}")).await;
+    let entry = entry.map_err(Failure::because("Error reading the rate-limit entry"))?;
+    let mut entry = entry.unwrap_or_else(|| json!({"Kind": KIND, "Name": NAME, "config": {}}));
     let mut clients = entry["config"]["Clients"]
         .as_array()
         .cloned()
@@ -74,13 +77,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             None => {}
         }
         entry["config"]["Clients"] = json!(clients);
-        let path = format!(
-            "/v1/config?cas={}",
-            entry["ModifyIndex"].as_u64().unwrap_or(0)
-        );
-        let written = client
-            .put_json::<bool>(&path, entry.to_string().into())
-            .await;
+        let written = write_if_unchanged(&client, &entry).await;
         if !written.map_err(Failure::because("Error writing the rate-limit entry"))? {
             return Err(Failure::Message(
                 "The rate-limit entry was changed meanwhile: run the command again. In a secondary datacenter, give the primary one as -datacenter".into(),
@@ -115,18 +112,4 @@ async fn refuse_secret(client: &Client, id: Uuid) -> Result<(), Failure> {
         ))),
         _ => Ok(()),
     }
-}
-
-/// The entry, or a new one.
-async fn read(client: &Client) -> Result<Value, Failure> {
-    let failed = "Error reading the rate-limit entry";
-    let response = client.get(&format!("/v1/config/{KIND}/{NAME}")).await;
-    let response = response.map_err(Failure::because(failed))?;
-    if response.status == hyper::StatusCode::NOT_FOUND {
-        return Ok(json!({"Kind": KIND, "Name": NAME, "config": {}}));
-    }
-    let body = response.success().map_err(Failure::because(failed))?.body;
-    let entry: serde_json::Map<_, _> =
-        serde_json::from_slice(&body).map_err(Failure::because(failed))?;
-    Ok(entry.into())
 }

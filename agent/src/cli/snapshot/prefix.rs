@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cli::history::difference::{self, Difference, Version};
-use crate::cli::{CommandResult, Failure, Io, escape};
+use crate::cli::{CommandResult, Failure, Io};
 use agent_client::Client;
 use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_state::{KvEntry, Store};
@@ -20,32 +20,35 @@ pub(super) async fn restore(
     let (differences, locked) = compare(client, saved, prefix).await?;
     let count = differences.len();
     write!(io.out, "{}", difference::print(&differences, count))?;
-    if !locked.is_empty() {
-        writeln!(
-            io.out,
-            "These stay, because a session holds them: {}",
-            escape::line(&locked.join(", "))
-        )?;
-    }
+    write!(
+        io.out,
+        "{}",
+        difference::print_staying(&locked, difference::LOCKED)
+    )?;
+    let code = if locked.is_empty() {
+        0
+    } else {
+        difference::INCOMPLETE
+    };
     if count == 0 {
         writeln!(
             io.out,
-            "No key with the prefix {prefix:?} differs from the snapshot."
+            "No {}key with the prefix {prefix:?} differs from the snapshot.",
+            if locked.is_empty() { "" } else { "other " }
         )?;
-        return Ok(0);
+        return Ok(code);
     }
     if !is_confirmed {
         if !difference::confirm("-yes", io)? {
             return Ok(difference::UNCONFIRMED);
         }
         if compare(client, saved, prefix).await?.0 != differences {
-            let text = "Nothing was written, because somebody has written meanwhile: look at the difference again";
-            return Err(Failure::Message(text.into()));
+            return Err(difference::written_meanwhile());
         }
     }
     difference::write(client, differences).await?;
     writeln!(io.out, "Restored {count} keys from the snapshot")?;
-    Ok(0)
+    Ok(code)
 }
 
 /// The differences from the current keys to the saved ones, and the keys that differ but are locked.
