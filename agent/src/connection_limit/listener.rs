@@ -15,6 +15,9 @@ use agent_env::{BoxStream, DescriptorPermit, DescriptorUse, Descriptors, Listene
 /// How long a refused client may take to read the response.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a refusal waits for the beginning of the request.
+const REQUEST_WAIT_MAX: Duration = Duration::from_millis(200);
+
 const HTTP_REFUSAL: &str = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: 64\r\nConnection: close\r\nRetry-After: 1\r\n\r\nThis agent has too many connections for its limit of open files\n";
 
 /// The protocol of a [`LimitedListener`].
@@ -94,13 +97,15 @@ impl Listener for LimitedListener {
     }
 }
 
-/// Sends a response without reading the request, and closes the connection.
+/// Sends a response whatever the request is, and closes the connection.
 pub(crate) async fn refuse(mut stream: BoxStream, response: &'static str) {
+    let mut rest = [0; 1024];
+    // A client takes bytes that come before its request for a broken connection. Those that send nothing still get them.
+    let _ = tokio::time::timeout(REQUEST_WAIT_MAX, stream.read(&mut rest)).await;
     let response = async {
         stream.write_all(response.as_bytes()).await?;
         stream.shutdown().await?;
         // Closing with unread input would reset the connection, and the client might not see the response.
-        let mut rest = [0; 1024];
         while stream.read(&mut rest).await? > 0 {}
         io::Result::Ok(())
     };
@@ -151,5 +156,22 @@ impl AsyncWrite for CountedStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_follows_the_request() {
+        let (mut client, server) = tokio::io::duplex(1024);
+        tokio::spawn(refuse(Box::new(server), HTTP_REFUSAL));
+        let early = tokio::time::timeout(REQUEST_WAIT_MAX / 2, client.read_u8()).await;
+        assert!(early.is_err(), "{early:?}");
+        client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.unwrap();
+        assert_eq!(response, HTTP_REFUSAL);
     }
 }
