@@ -60,6 +60,9 @@ use std::process::ExitCode;
 
 use sweep::{ExpectedFailure, TestPlan};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// A scenario panics if a check fails, and returns a digest of all events.
 type Scenario = fn(seed: u64) -> u64;
 

@@ -21,8 +21,9 @@ use agent_state::{Stamped, Store};
 /// Memory that a server needs without any state: the log's cache, connections and requests.
 const RESERVED_BYTES: u64 = 64 << 20;
 
-/// A restore holds the old state, the snapshot twice, and the new state.
-const COPIES: u64 = 4;
+/// A restore holds the old state, the snapshot twice, and the new state. The allocator returns what the one before has
+/// freed only after a while: measured, a series of restores takes 5.3 times the quota.
+const COPIES: u64 = 6;
 
 /// The quota of a server with hardly any memory.
 const QUOTA_BYTES_MIN: u64 = 8 << 20;
@@ -245,7 +246,7 @@ mod tests {
     fn only_a_new_cluster_is_protected_without_a_setting() {
         let old = uuid::Builder::from_random_bytes([7; 16]).into_uuid();
         let (new, memory) = (new_cluster_id(old), Some(256 << 20));
-        let share = Some(48 << 20);
+        let share = Some(32 << 20);
         for (setting, cluster, wanted) in [
             (None, new, (share, true)),
             (None, old, (share, false)),
