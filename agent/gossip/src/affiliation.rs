@@ -22,7 +22,10 @@ pub const RESTORED_FROM: &str = "restored_from";
 
 /// The cluster that a member with these tags belongs to.
 pub fn cluster_of(tags: &Tags) -> Option<Uuid> {
-    tags.get(CLUSTER).or(tags.get(MEMBER_OF))?.parse().ok()
+    tags.get(CLUSTER)
+        .or_else(|| tags.get(MEMBER_OF))?
+        .parse()
+        .ok()
 }
 
 /// The cluster whose snapshot the cluster of a server with these tags has restored.
@@ -37,6 +40,9 @@ pub fn is_server(tags: &Tags) -> bool {
 
 /// Whether two members are in one datacenter, and in different clusters.
 pub(crate) fn are_foreign(a: &Tags, b: &Tags) -> bool {
+    if a.is_shared_with(b) {
+        return false;
+    }
     let clusters = cluster_of(a).zip(cluster_of(b));
     clusters.is_some_and(|(a, b)| a != b) && a.get("dc") == b.get("dc")
 }
@@ -272,12 +278,12 @@ mod tests {
     use super::*;
 
     fn member(name: &str, tags: &[(&str, &str)], cluster: u128) -> (Identity, Tags) {
-        let identity = Identity {
-            id: Uuid::from_u128(cluster),
-            name: name.into(),
-            addr: ([127, 0, 0, 1], 8301).into(),
-            generation: 1,
-        };
+        let identity = Identity::new(
+            Uuid::from_u128(cluster),
+            name,
+            ([127, 0, 0, 1], 8301).into(),
+            1,
+        );
         let mut tags: Tags = tags.iter().copied().collect();
         tags.insert(MEMBER_OF, Uuid::from_u128(cluster).to_string());
         (identity, tags)

@@ -14,6 +14,7 @@ use super::Tags;
 use super::affiliation::Summary;
 use super::encryption::is_encrypted_datagram;
 use super::identity::Identity;
+use super::pages::{Page, Paging};
 use super::record::{Intent, Record};
 use super::user::UserEvent;
 use agent_types::coordinate::Coordinate;
@@ -38,7 +39,7 @@ pub(crate) const DATAGRAM_MAX: usize = 1400;
 pub(crate) const DATAGRAM_OVERHEAD: usize = DATAGRAM_MAGIC.len() + 1;
 /// Length of a frame's header: magic, version, kind, payload length.
 pub(crate) const FRAME_HEAD: usize = FRAME_MAGIC.len() + 1 + 1 + 4;
-/// Largest payload of a frame in bytes: about thirty thousand members.
+/// Largest payload of a frame in bytes: about sixty thousand members, for a release that cannot compare in pages.
 pub(crate) const FRAME_MAX: usize = 16 << 20;
 /// Longest node name, in bytes: its length is one byte on the wire.
 pub(crate) const NAME_MAX: usize = 255;
@@ -226,7 +227,7 @@ impl Entry {
 }
 
 /// Digest of a node's state: sums of hashes, independent of the order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Digest {
     /// Over members.
     pub(crate) states: u64,
@@ -249,6 +250,8 @@ pub(crate) struct Exchange {
     pub(crate) digest: Option<Digest>,
     /// In a join and its answer since release 0.3.0: the sender's cluster. It follows the digest, and needs one.
     pub(crate) summary: Option<Summary>,
+    /// Since release 0.4.0. It follows the summary: see [`Exchange::with_paging`].
+    pub(crate) paging: Option<Paging>,
 }
 
 impl Exchange {
@@ -266,7 +269,16 @@ impl Exchange {
             events: Vec::new(),
             digest: None,
             summary: None,
+            paging: None,
         }
+    }
+
+    /// This message with `paging`, and with placeholders for the fields that precede it on the wire.
+    pub(crate) fn with_paging(mut self, paging: Paging) -> Self {
+        self.digest.get_or_insert_default();
+        self.summary.get_or_insert_default();
+        self.paging = Some(paging);
+        self
     }
 
     /// The sender's own entry, which is the first if it is sent.
@@ -312,6 +324,7 @@ impl Exchange {
                 out.put_u32(summary.voters);
                 out.put_u64(summary.last_index);
                 out.put_u64(summary.age.as_secs());
+                (self.paging.iter()).for_each(|paging| put_paging(&mut out, paging));
             }
         }
         out
@@ -357,7 +370,15 @@ impl Exchange {
                 age: Duration::from_secs(reader.u64()?),
             }),
         };
+        let paging = match reader.0.split_first() {
+            None => None,
+            Some((2, _)) => Some(Paging::Partial),
+            Some((3, rest)) => Some(Paging::Page(read_page(Reader(rest))?)),
+            // Also a kind of a later release.
+            Some(_) => Some(Paging::Offer),
+        };
         Ok(Self {
+            paging,
             summary,
             hello,
             entries,
@@ -366,6 +387,30 @@ impl Exchange {
             digest,
         })
     }
+}
+
+fn put_paging(out: &mut Vec<u8>, paging: &Paging) {
+    match paging {
+        Paging::Offer => out.put_u8(1),
+        Paging::Partial => out.put_u8(2),
+        Paging::Page(page) => {
+            out.put_u8(3);
+            out.put_slice(page.first.as_bytes());
+            out.put_slice(page.last.as_bytes());
+            out.put_u32(page.hashes.len() as u32);
+            page.hashes.iter().for_each(|hash| out.put_u64(*hash));
+        }
+    }
+}
+
+fn read_page(mut reader: Reader<'_>) -> Result<Page> {
+    Ok(Page {
+        first: reader.uuid()?,
+        last: reader.uuid()?,
+        hashes: (0..reader.u32()?)
+            .map(|_| reader.u64())
+            .collect::<Result<_>>()?,
+    })
 }
 
 /// A broadcast item, sent beside SWIM's own updates.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-use foca::{OwnedNotification, Timer, TimerToken};
+use foca::{Incarnation, OwnedNotification, Timer, TimerToken};
 use futures::future::BoxFuture;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -15,14 +15,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
-use super::codec::{DATAGRAM_MAX, Entry, Exchange, FrameKind, decode_datagram, sender_of};
+use super::codec::{DATAGRAM_MAX, Digest, Entry, Exchange, FrameKind, decode_datagram, sender_of};
 use super::events::MemberView;
 use super::foca_codec::Codec;
 use super::identity::Identity;
 use super::known_servers::{KnownServer, KnownServers};
 use super::metadata::{MemberMetadata, SharedMetadata};
 use super::snapshot::{KnownMember, Snapshot, Writer};
-use super::swim::{Due, Health, Outbox, SuspectCheck, Swim, Timers, config};
+use super::swim::{Due, Health, Outbox, Size, SuspectCheck, Swim, Timers, config};
 use super::user::UserEvent;
 use super::{Event, JoinError, Settings, Shared, Tags};
 use agent_env::{Datagrams, Env};
@@ -31,10 +31,12 @@ use agent_types::coordinate::Vivaldi;
 mod clusters;
 mod compare;
 mod exchange;
+mod fetch;
 mod leave;
 mod local;
 mod moves;
 mod publish;
+mod reap;
 mod reconnect;
 mod suspicion;
 
@@ -77,6 +79,8 @@ pub(crate) enum Command {
         request: Exchange,
         reply: oneshot::Sender<Result<Exchange, String>>,
     },
+    /// Compares the state with that of a member.
+    Compare { with: Identity },
     /// Replaces the tags of this node.
     SetTags {
         tags: Tags,
@@ -105,7 +109,7 @@ pub(crate) enum Command {
     },
     /// Returns the remembered servers.
     KnownServers {
-        reply: oneshot::Sender<Vec<KnownServer>>,
+        reply: oneshot::Sender<Vec<(Uuid, KnownServer)>>,
     },
     /// An exchange that the driver started has ended.
     Exchanged {
@@ -132,7 +136,9 @@ pub(crate) enum ExchangePurpose {
     /// No follow-up is needed.
     Routine,
     /// Comparing the state of two members.
-    Compare { with: Identity },
+    Compare { with: Identity, sent: Digest },
+    /// Comparing one page of it.
+    Page { with: Identity, number: u32 },
     /// Fetching a missing record.
     Fetch { id: Uuid, attempt: u32 },
     /// Checking whether a suspected member is alive.
@@ -191,12 +197,16 @@ pub(crate) struct Driver {
     token: TimerToken,
     /// Suspects that are being checked over TCP.
     checking: BTreeSet<Uuid>,
+    /// Deaths that others have reported, and whose check waits for those to end.
+    unchecked: BTreeMap<Uuid, (Identity, Incarnation)>,
+    comparisons: compare::Comparisons,
+    retention: reap::Retention,
     /// Updates that wait for a probe of the member's old address.
     held: BTreeMap<Uuid, Entry>,
     /// When this node returned after being declared dead.
     rejoins: Vec<Instant>,
-    /// Number of living members that foca's parameters are set for.
-    sized_for: usize,
+    /// What foca's parameters are set for.
+    sized_for: Size,
     known_members: BTreeMap<Uuid, KnownMember>,
     known_servers: KnownServers,
     /// The clusters that this client has left to follow a restore, the oldest first.
@@ -246,7 +256,7 @@ impl Driver {
         let incarnation = Arc::<AtomicU16>::default();
         let swim = Swim::with_custom_broadcast(
             identity.clone(),
-            config(&settings, 1),
+            config(&settings, Size::of(1)),
             seeded(&env),
             Codec {
                 incarnation: Arc::clone(&incarnation),
@@ -280,9 +290,12 @@ impl Driver {
             fetching_all: false,
             token: 0,
             checking: BTreeSet::new(),
+            unchecked: BTreeMap::new(),
+            comparisons: compare::Comparisons::default(),
+            retention: reap::Retention::default(),
             held: BTreeMap::new(),
             rejoins: Vec::new(),
-            sized_for: 1,
+            sized_for: Size::of(1),
             known_members: snapshot.members,
             known_servers: snapshot.servers,
             former_clusters: snapshot.former_clusters,
@@ -390,6 +403,7 @@ impl Driver {
             } => {
                 let _ = reply.send(self.answer(kind, request));
             }
+            Command::Compare { with } => self.compare(with),
             Command::SetTags { tags, reply } => {
                 self.set_tags(tags);
                 self.reply_when_visible(reply, ());
@@ -410,7 +424,7 @@ impl Driver {
                 let _ = reply.send(members);
             }
             Command::KnownServers { reply } => {
-                let servers = self.known_servers.iter().map(|(_, server)| server.clone());
+                let servers = self.known_servers.iter().map(|(id, one)| (id, one.clone()));
                 let _ = reply.send(servers.collect());
             }
             Command::Exchanged { purpose, result } => self.exchanged(purpose, result),
@@ -460,7 +474,7 @@ impl Driver {
         };
         self.update_coordinate();
         let changed = !self.outbox.notifications.is_empty() || self.metadata.lock().has_changes();
-        if changed && self.sized_for <= SMALL_POOL {
+        if changed && self.sized_for.members <= SMALL_POOL {
             self.gossip();
         }
         if let Err(reason) = result {
@@ -502,6 +516,7 @@ impl Driver {
                 log_failure("timer", result);
             }
             Due::PushPull => self.push_pull(),
+            Due::Compare(at) => self.compare_as_scheduled(at),
             Due::Sync => self.sync(),
             Due::Reconnect => self.reconnect(),
             Due::Reap => self.reap(),
@@ -638,12 +653,40 @@ impl Driver {
 
     /// Adapts foca's parameters to the size of the pool.
     fn resize(&mut self) {
-        let members = self.swim.num_members() + 1;
-        if members != self.sized_for {
-            self.sized_for = members;
-            let config = config(&self.settings, members);
+        let size = Size {
+            members: self.swim.num_members() + 1,
+            overload: self.overload(),
+        };
+        if size.overload > 0 {
+            self.compare_soon();
+        }
+        if size != self.sized_for {
+            self.sized_for = size;
+            self.retention.living_max = self.retention.living_max.max(size.members);
+            let config = config(&self.settings, size);
             log_failure("change of parameters", self.swim.set_config(config));
         }
+    }
+
+    /// See [`Size::overload`].
+    fn overload(&self) -> u32 {
+        let waiting = self.swim.updates_backlog() + self.swim.custom_broadcast_backlog();
+        let overload = waiting / self.settings.large_pool * usize::from(self.is_large());
+        u32::try_from(overload).unwrap_or(u32::MAX)
+    }
+
+    /// Whether the pool is large, even if this node does not know all members yet.
+    fn is_large(&self) -> bool {
+        self.has_large_list() || self.comparisons.has_partial_list
+    }
+
+    fn has_large_list(&self) -> bool {
+        self.swim.iter_membership_state().len() > self.settings.large_pool
+    }
+
+    /// Whether a member is listed as a server.
+    fn is_server(&self, id: Uuid) -> bool {
+        self.view.list().servers().iter().any(|one| one.id == id)
     }
 
     fn set_timer(&mut self, after: Duration, due: Due) {
@@ -652,6 +695,12 @@ impl Driver {
 
     fn now(&self) -> Duration {
         EPOCH + self.started.elapsed()
+    }
+
+    /// A random time below `max`, in whole milliseconds.
+    fn random_time(&self, max: Duration) -> Duration {
+        let millis = u64::try_from(max.as_millis()).unwrap_or(u64::MAX);
+        Duration::from_millis(self.env.random.below(millis))
     }
 
     /// A random index below `length`; `None` if it is zero.

@@ -43,8 +43,8 @@ const TAG_BYTES: usize = 16;
 pub(super) const DATAGRAM_OVERHEAD: usize = HEAD_BYTES + TAG_BYTES;
 /// Largest datagram that is decrypted.
 const DATAGRAM_BYTES_MAX: usize = 2048;
-/// Most senders whose numbers are remembered: more than any pool has members. Beyond that, the sender that was silent
-/// for longest is forgotten, and its old datagrams would be accepted again.
+/// Most senders whose numbers are remembered. Beyond that, the quarter that was silent for longest is forgotten, and their
+/// old datagrams would be accepted again. A member at rest hears from so many in two hours.
 const SENDERS_MAX: usize = 16 * 1024;
 
 /// Encryption settings of a pool.
@@ -121,13 +121,11 @@ struct Senders {
     received: u64,
 }
 
+#[derive(Default)]
 struct Sender {
-    key: LessSafeKey,
     window: ReplayWindow,
     /// When it last sent a datagram, as the number of datagrams received until then.
     at: u64,
-    /// Whether the keyring has changed since. All keys are then tried again.
-    stale: bool,
 }
 
 struct Length;
@@ -275,12 +273,6 @@ impl Sealer {
         let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
         ring.sealing_key = derive(&keys.keys()[0], &self.own_id, &purpose(&self.pool));
         ring.keys = keys;
-        drop(ring);
-        // A removed key must not decrypt datagrams of known senders either. The numbers seen from them stay valid.
-        let mut senders = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
-        for sender in senders.by_name.values_mut() {
-            sender.stale = true;
-        }
         Ok(())
     }
 
@@ -328,46 +320,17 @@ impl Sealer {
         head: &[u8],
         body: &'a mut [u8],
     ) -> Result<&'a [u8], OpenError> {
-        let mut senders = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
-        senders.received += 1;
-        let at = senders.received;
-        let length = body.len() - TAG_BYTES;
-        let known = senders.by_name.get(&name).filter(|sender| !sender.stale);
-        // A sender may switch to another key of the pool at any time.
-        let is_decrypted = match known {
-            Some(sender) => try_open(&sender.key, number, head, body),
-            None => false,
-        };
-        if !is_decrypted {
-            let key = self.find_key(&name, number, head, body)?;
-            senders.remember(name, key, at);
-        }
-        let Some(sender) = senders.by_name.get_mut(&name) else {
-            return Err(OpenError::NoKey);
-        };
-        sender.at = at;
-        match sender.window.admit(number) {
-            true => Ok(&body[..length]),
-            false => Err(OpenError::Replayed),
-        }
-    }
-
-    /// Tries all installed keys.
-    fn find_key(
-        &self,
-        name: &[u8; ID_BYTES],
-        number: u64,
-        head: &[u8],
-        body: &mut [u8],
-    ) -> Result<LessSafeKey, OpenError> {
+        // A key is derived in microseconds. Kept for each sender, it would take 10 MB in a large pool.
         let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
-        for key in ring.keys.keys() {
-            let key = derive(key, name, &purpose(&self.pool));
-            if try_open(&key, number, head, body) {
-                return Ok(key);
-            }
+        let keys = ring.keys.keys().iter();
+        let mut keys = keys.map(|key| derive(key, &name, &purpose(&self.pool)));
+        if !keys.any(|key| try_open(&key, number, head, body)) {
+            return Err(OpenError::NoKey);
         }
-        Err(OpenError::NoKey)
+        let mut senders = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_new = senders.admit(name, number);
+        let plain = &body[..body.len() - TAG_BYTES];
+        is_new.then_some(plain).ok_or(OpenError::Replayed)
     }
 
     /// Whether outgoing messages are encrypted.
@@ -406,22 +369,17 @@ fn try_open(key: &LessSafeKey, number: u64, head: &[u8], body: &mut [u8]) -> boo
 }
 
 impl Senders {
-    /// Stores the key of a sender; the numbers seen from it are kept.
-    fn remember(&mut self, name: [u8; ID_BYTES], key: LessSafeKey, at: u64) {
+    /// Whether a sender's number is new. Marks it as received.
+    fn admit(&mut self, name: [u8; ID_BYTES], number: u64) -> bool {
         if !self.by_name.contains_key(&name) && self.by_name.len() >= SENDERS_MAX {
-            let oldest = self.by_name.iter().min_by_key(|(_, sender)| sender.at);
-            if let Some(oldest) = oldest.map(|(name, _)| *name) {
-                self.by_name.remove(&oldest);
-            }
+            let mut times: Vec<u64> = self.by_name.values().map(|sender| sender.at).collect();
+            let oldest_kept = *times.select_nth_unstable(SENDERS_MAX / 4).1;
+            self.by_name.retain(|_, sender| sender.at >= oldest_kept);
         }
-        let window = self.by_name.remove(&name).map(|sender| sender.window);
-        let sender = Sender {
-            key,
-            window: window.unwrap_or_default(),
-            at,
-            stale: false,
-        };
-        self.by_name.insert(name, sender);
+        self.received += 1;
+        let sender = self.by_name.entry(name).or_default();
+        sender.at = self.received;
+        sender.window.admit(number)
     }
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::codec::Entry;
-use super::identity::{Identity, fold};
+use super::identity::Identity;
+use super::member_list::MemberList;
 use super::metadata::MemberMetadata;
 use super::record::Intent;
 use super::{Event, Member, Status};
@@ -28,9 +29,7 @@ struct SwimState {
 /// had it first; a second one is not listed while the first is alive.
 pub(crate) struct MemberView {
     swim: BTreeMap<Uuid, SwimState>,
-    listed: BTreeMap<Uuid, Arc<Member>>,
-    /// Listed members by lower-case name: one that is alive, or several that are not.
-    names: BTreeMap<String, BTreeSet<Uuid>>,
+    listed: MemberList,
     /// Name conflicts that were logged: (newcomer, holder of the name).
     conflicts: BTreeSet<(Uuid, Uuid)>,
 }
@@ -40,8 +39,7 @@ impl MemberView {
     pub(crate) fn new() -> Self {
         Self {
             swim: BTreeMap::new(),
-            listed: BTreeMap::new(),
-            names: BTreeMap::new(),
+            listed: MemberList::default(),
             conflicts: BTreeSet::new(),
         }
     }
@@ -95,12 +93,11 @@ impl MemberView {
         self.swim.get(&id).map(|state| (&state.identity, state.up))
     }
 
-    /// All members that SWIM considers alive.
-    pub(crate) fn alive(&self) -> impl Iterator<Item = &Identity> {
-        self.swim
-            .values()
-            .filter(|state| state.up)
-            .map(|state| &state.identity)
+    /// The members that SWIM considers alive, in the order of their node ids, beginning behind `id` and ending before it.
+    pub(crate) fn alive_after(&self, id: Uuid) -> impl Iterator<Item = &Identity> {
+        let all = self.swim.range(id..).chain(self.swim.range(..id));
+        let others = all.filter(move |(other, state)| state.up && **other != id);
+        others.map(|(_, state)| &state.identity)
     }
 
     /// How long a member has been dead: zero if it is alive, the maximum if it is unknown.
@@ -129,25 +126,26 @@ impl MemberView {
 
     /// A listed member.
     pub(crate) fn member(&self, id: Uuid) -> Option<&Arc<Member>> {
-        self.listed.get(&id)
+        self.listed.get(id)
     }
 
     /// The member with this name, ignoring case; a living one first.
     pub(crate) fn by_name(&self, name: &str) -> Option<&Arc<Member>> {
-        self.named(&fold(name))
+        self.listed
+            .named(name)
             .min_by_key(|member| (!is_active(member.status), member.id))
     }
 
-    fn named(&self, folded: &str) -> impl Iterator<Item = &Arc<Member>> {
-        let ids = self.names.get(folded).into_iter().flatten();
-        ids.filter_map(|id| self.listed.get(id))
+    /// The listed member with this name that is alive.
+    pub(crate) fn living_named(&self, name: &str) -> Option<&Identity> {
+        let member = self.by_name(name).filter(|one| is_active(one.status))?;
+        let (who, up) = self.swim_state(member.id)?;
+        up.then_some(who)
     }
 
-    /// The member list, sorted by name.
-    pub(crate) fn members(&self) -> Vec<Arc<Member>> {
-        let mut members: Vec<_> = self.listed.values().cloned().collect();
-        members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
-        members
+    /// The member list.
+    pub(crate) fn list(&self) -> &MemberList {
+        &self.listed
     }
 
     /// Updates the entry of one member and returns the resulting events.
@@ -155,7 +153,7 @@ impl MemberView {
         let mut events = Vec::new();
         let mut pending = vec![id];
         while let Some(id) = pending.pop() {
-            let old = self.listed.get(&id).cloned();
+            let old = self.listed.get(id).cloned();
             let mut new = self.candidate(id, metadata);
             if let Some(member) = &new
                 && is_active(member.status)
@@ -189,9 +187,9 @@ impl MemberView {
         }
         if state.up && record.generation < state.identity.generation {
             // The member is in a new generation and its record has not arrived: keep the old entry.
-            return self.listed.get(&id).map(|member| Member::clone(member));
+            return self.listed.get(id).map(|member| Member::clone(member));
         }
-        if !state.up && !self.listed.contains_key(&id) && self.name_is_taken(&state.identity) {
+        if !state.up && self.listed.get(id).is_none() && self.name_is_taken(&state.identity) {
             return None;
         }
         Some(Member {
@@ -206,14 +204,16 @@ impl MemberView {
 
     /// Another listed member with the same name.
     fn rival(&self, member: &Member) -> Option<Arc<Member>> {
-        self.named(&fold(&member.name))
+        self.listed
+            .named(&member.name)
             .filter(|other| other.id != member.id)
             .min_by_key(|other| (!is_active(other.status), other.id))
             .cloned()
     }
 
     fn name_is_taken(&self, identity: &Identity) -> bool {
-        self.named(&identity.folded_name())
+        self.listed
+            .named(&identity.name)
             .any(|other| other.id != identity.id)
     }
 
@@ -221,7 +221,7 @@ impl MemberView {
     fn waiting_for_name(&self, id: Uuid) -> Vec<Uuid> {
         self.conflicts
             .iter()
-            .filter(|(newcomer, holder)| *holder == id && !self.listed.contains_key(newcomer))
+            .filter(|(newcomer, holder)| *holder == id && self.listed.get(*newcomer).is_none())
             .map(|(newcomer, _)| *newcomer)
             .collect()
     }
@@ -237,23 +237,14 @@ impl MemberView {
     }
 
     fn replace(&mut self, id: Uuid, new: Option<Member>) -> Vec<Event> {
+        if self.listed.get(id).map(|old| &**old) == new.as_ref() {
+            return Vec::new();
+        }
         let new = new.map(Arc::new);
-        let old = match &new {
-            Some(new) => self.listed.insert(id, Arc::clone(new)),
-            None => self.listed.remove(&id),
+        let old = match new.as_ref().zip(self.swim.get(&id)) {
+            Some((new, state)) => self.listed.insert(Arc::clone(new), &state.identity.name),
+            None => self.listed.remove(id),
         };
-        if let Some(old) = &old {
-            let name = fold(&old.name);
-            if let Some(ids) = self.names.get_mut(&name) {
-                ids.remove(&id);
-                if ids.is_empty() {
-                    self.names.remove(&name);
-                }
-            }
-        }
-        if let Some(new) = &new {
-            self.names.entry(fold(&new.name)).or_default().insert(id);
-        }
         changes(old, new)
     }
 }
@@ -283,9 +274,6 @@ fn changes(old: Option<Arc<Member>>, new: Option<Arc<Member>>) -> Vec<Event> {
         return old.map(Event::Reaped).into_iter().collect();
     };
     let before = old.as_ref().map(|old| old.status);
-    if old.as_ref() == Some(&new) {
-        return Vec::new();
-    }
     let was_active = before.is_some_and(is_active);
     match new.status {
         Status::Alive if before == Some(Status::Alive) => vec![Event::Updated(new)],
@@ -299,48 +287,22 @@ fn changes(old: Option<Arc<Member>>, new: Option<Arc<Member>>) -> Vec<Event> {
     }
 }
 
-/// Applies an event to a member list that is sorted by name and id.
-///
-/// Rebuilding the list for each event would dominate the cost when many members join.
-pub(crate) fn apply(event: &Event, members: &mut Vec<Arc<Member>>) {
-    let new = event.member();
-    let find = |members: &[Arc<Member>]| {
-        members.binary_search_by(|old| (&old.name, old.id).cmp(&(&new.name, new.id)))
-    };
-    let is_gone = matches!(event, Event::Reaped(_));
-    match find(members) {
-        Ok(position) if is_gone => {
-            members.remove(position);
-        }
-        Ok(position) => members[position] = Arc::clone(new),
-        Err(_) => {
-            // Its name may have changed.
-            members.retain(|old| old.id != new.id);
-            if !is_gone && let Err(position) = find(members) {
-                members.insert(position, Arc::clone(new));
-            }
-        }
-    }
-}
-
 /// Returns why two pools cannot merge: a living member of one has the name of a living member of the other.
 ///
 /// A member whose address `newcomer`, which asks to join, now has
 /// does not count: it cannot be running any more.
-pub(crate) fn collision(
-    ours: &[&Identity],
+pub(crate) fn collision<'a>(
+    living_named: impl Fn(&str) -> Option<&'a Identity>,
     newcomer: &Identity,
     theirs: &[Entry],
 ) -> Option<String> {
-    let by_name: BTreeMap<String, &Identity> =
-        ours.iter().map(|our| (our.folded_name(), *our)).collect();
     let up = theirs
         .iter()
         .filter(|entry| entry.member.state() != foca::State::Down)
         .filter(|entry| !entry.has_left())
         .map(|entry| entry.member.id());
     std::iter::once(newcomer).chain(up).find_map(|their| {
-        let holder = by_name.get(&their.folded_name())?;
+        let holder = living_named(&their.name)?;
         (holder.id != their.id && holder.addr != their.addr).then(|| {
             format!(
                 "name '{}' of node {} at {} is in use by node {} at {}",

@@ -215,10 +215,7 @@ pub(crate) fn says_gone(reason: &str) -> bool {
 
 /// The sender of a request that only asks. Without entries, such a request changes nothing.
 fn nobody(own: &Identity) -> Identity {
-    Identity {
-        id: Uuid::nil(),
-        ..own.clone()
-    }
+    Identity::new(Uuid::nil(), &own.name, own.addr, own.generation)
 }
 
 /// Whether a connection failed before anything was sent.

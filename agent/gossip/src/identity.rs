@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -14,6 +15,13 @@ use uuid::Uuid;
 pub(crate) struct Identity {
     /// Consul node id.
     pub(crate) id: Uuid,
+    /// Shared, because a member is in several tables, and foca scans its own for each update.
+    details: Arc<Details>,
+}
+
+/// The other fields of an [`Identity`], which dereferences to them.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Details {
     /// Node name.
     pub(crate) name: Arc<str>,
     /// Address of its gossip port.
@@ -22,18 +30,27 @@ pub(crate) struct Identity {
     pub(crate) generation: u64,
 }
 
+impl Deref for Identity {
+    type Target = Details;
+
+    fn deref(&self) -> &Details {
+        &self.details
+    }
+}
+
 impl Identity {
-    /// The same node in another generation.
-    pub(crate) fn with_generation(&self, generation: u64) -> Self {
-        Self {
+    pub(crate) fn new(id: Uuid, name: &str, addr: SocketAddr, generation: u64) -> Self {
+        let details = Arc::new(Details {
+            name: name.into(),
+            addr,
             generation,
-            ..self.clone()
-        }
+        });
+        Self { id, details }
     }
 
-    /// The name in lower case, for comparisons.
-    pub(crate) fn folded_name(&self) -> String {
-        fold(&self.name)
+    /// The same node in another generation.
+    pub(crate) fn with_generation(&self, generation: u64) -> Self {
+        Self::new(self.id, &self.name, self.addr, generation)
     }
 }
 
@@ -72,12 +89,12 @@ mod tests {
     use foca::Identity as _;
 
     fn identity(generation: u64) -> Identity {
-        Identity {
-            id: Uuid::from_u128(1),
-            name: "A".into(),
-            addr: "127.0.0.1:8301".parse().unwrap(),
+        Identity::new(
+            Uuid::from_u128(1),
+            "A",
+            "127.0.0.1:8301".parse().unwrap(),
             generation,
-        }
+        )
     }
 
     #[test]
@@ -92,10 +109,7 @@ mod tests {
     #[test]
     fn conflict_at_equal_generation_has_the_same_winner_on_both_sides() {
         let one = identity(7);
-        let other = Identity {
-            addr: "127.0.0.2:8301".parse().unwrap(),
-            ..identity(7)
-        };
+        let other = Identity::new(one.id, "A", "127.0.0.2:8301".parse().unwrap(), 7);
         assert_ne!(one.win_addr_conflict(&other), other.win_addr_conflict(&one));
     }
 

@@ -18,6 +18,8 @@
 //! - A member that announced its leave and then dies has left, not failed, as in Serf.
 //! - The periodic exchange compares digests of sixteen bytes before it sends the full state, at the cost of one more
 //!   exchange if they differ.
+//! - In a large pool nothing sends or stores the whole list in one piece: a join brings a sample, and lists are compared
+//!   in pages. The cost: a new member's list is complete a moment after its join.
 //! - A name is listed once: a dead member is removed as soon as a living member with another node id has its name.
 
 use std::collections::BTreeMap;
@@ -29,6 +31,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -46,10 +49,13 @@ mod encryption;
 mod events;
 mod foca_codec;
 mod holder;
+pub mod hollow;
 mod identity;
 mod keyring;
 mod known_servers;
+mod member_list;
 mod metadata;
+mod pages;
 mod probes;
 mod record;
 mod replay_window;
@@ -73,6 +79,7 @@ pub use encryption::Encryption;
 pub use holder::check_not_running;
 pub use keyring::{KeyText, KeyringOp};
 pub use known_servers::KnownServer;
+pub use member_list::MemberList;
 pub use settings::Settings;
 pub use start::start;
 pub use swim::interval_factor;
@@ -85,6 +92,8 @@ pub const FORMAT_VERSION: u8 = codec::VERSION;
 const REJOIN_LIMIT: Duration = Duration::from_secs(3);
 /// Known members that are contacted at the same time.
 const REJOIN_PARALLEL: usize = 16;
+/// Members of a large pool whose answer ends the search for it.
+const REJOIN_ANSWERS: usize = 3;
 /// Most addresses of one host name that are contacted.
 const ADDRESSES_MAX: usize = 64;
 
@@ -282,6 +291,7 @@ impl Event {
 pub struct Gossip {
     commands: mpsc::Sender<Command>,
     shared: Arc<Shared>,
+    local: Arc<ArcSwap<Member>>,
     env: Env,
     settings: Arc<Settings>,
     /// Whether the members of the snapshot are to be contacted.
@@ -289,14 +299,24 @@ pub struct Gossip {
 }
 
 impl Gossip {
-    /// All known members including this node, sorted by name.
+    /// All known members including this node, sorted by name. In a large pool this takes milliseconds.
     pub fn members(&self) -> Vec<Arc<Member>> {
-        self.shared.members.load().as_ref().clone()
+        self.shared.members.load().to_vec()
+    }
+
+    /// The same members, for counts and look-ups.
+    pub fn member_list(&self) -> Arc<MemberList> {
+        self.shared.members.load_full()
+    }
+
+    /// The servers among them.
+    pub fn servers(&self) -> Arc<[Arc<Member>]> {
+        self.shared.members.load().servers().clone()
     }
 
     /// This node.
     pub fn local(&self) -> Arc<Member> {
-        self.shared.local.load_full()
+        self.local.load_full()
     }
 
     /// The copies of members and the agents of other clusters that were refused a short time ago. One with this node's
@@ -316,6 +336,11 @@ impl Gossip {
     /// A counter that changes with [`Gossip::members`].
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.shared.changes.subscribe()
+    }
+
+    /// Changes with [`Gossip::servers`].
+    pub fn watch_servers(&self) -> watch::Receiver<()> {
+        self.shared.server_changes.subscribe()
     }
 
     /// Subscribes to member events. A reader that lags behind by more than [`Settings::events`] loses some and must
@@ -400,8 +425,8 @@ impl Gossip {
         Ok(addresses)
     }
 
-    /// Contacts the members that were alive when this node last ran. Returns how many responded. Contacts none after a
-    /// graceful leave, unless `rejoin_after_leave` is set.
+    /// Contacts the members that were alive when this node last ran; of a large pool the servers and a few others. Returns
+    /// how many responded. Contacts none after a graceful leave, unless `rejoin_after_leave` is set.
     pub async fn rejoin(&self) -> usize {
         if !self.may_rejoin {
             return 0;
@@ -410,21 +435,42 @@ impl Gossip {
             .ask(|reply| Command::KnownMembers { reply })
             .await
             .unwrap_or_default();
-        futures::stream::iter(known_members)
-            .map(|(id, member)| async move {
-                match timeout(REJOIN_LIMIT, self.contact(member.addr, Some(id))).await {
+        let is_large = known_members.len() >= self.settings.large_pool;
+        let members = known_members.into_iter();
+        let mut members: Vec<_> = members.map(|(id, one)| (id, one.name, one.addr)).collect();
+        if !is_large {
+            return self.rejoin_until(members, usize::MAX).await;
+        }
+        let servers = self.ask(|reply| Command::KnownServers { reply }).await;
+        let servers = servers.into_iter().flatten();
+        let servers: Vec<_> = servers.map(|(id, one)| (id, one.name, one.addr)).collect();
+        members.retain(|member| !servers.contains(member));
+        let (servers, others) = tokio::join!(
+            biased;
+            self.rejoin_until(servers, usize::MAX),
+            self.rejoin_until(members, REJOIN_ANSWERS)
+        );
+        servers + others
+    }
+
+    /// Contacts members until `enough` have responded. Returns how many did.
+    async fn rejoin_until(&self, members: Vec<(Uuid, String, SocketAddr)>, enough: usize) -> usize {
+        futures::stream::iter(members)
+            .map(|(id, name, addr)| async move {
+                match timeout(REJOIN_LIMIT, self.contact(addr, Some(id))).await {
                     Ok(Ok(_)) => return true,
                     Ok(Err(e)) => {
-                        tracing::debug!(target: "serf", "cannot rejoin: member={} error={e}", member.name);
+                        tracing::debug!(target: "serf", "cannot rejoin: member={name} error={e}");
                     }
                     Err(_) => {
-                        tracing::debug!(target: "serf", "cannot rejoin in time: member={}", member.name);
+                        tracing::debug!(target: "serf", "cannot rejoin in time: member={name}");
                     }
                 }
                 false
             })
             .buffer_unordered(REJOIN_PARALLEL)
             .filter(|contacted| std::future::ready(*contacted))
+            .take(enough)
             .count()
             .await
     }
@@ -477,12 +523,7 @@ impl Gossip {
     /// The `serf_lan` section of `consul info`.
     pub fn stats(&self) -> BTreeMap<String, String> {
         let members = self.shared.members.load();
-        let with = |status| {
-            members
-                .iter()
-                .filter(|member| member.status == status)
-                .count() as u64
-        };
+        let with = |status| members.count(status) as u64;
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let sealer = self.shared.sealer.as_deref();
         let unopened = sealer.map_or(0, |sealer| read(&sealer.unopened));

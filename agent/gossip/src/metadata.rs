@@ -12,6 +12,7 @@ use super::codec::{DecodeError, Entry, Item};
 use super::identity::Identity;
 use super::probes::Probes;
 use super::record::{Intent, Record};
+use super::tags::TagInterner;
 use super::user::UserEvents;
 
 /// Most members whose metadata is kept. Limits the memory that a broken or hostile sender can use.
@@ -28,6 +29,7 @@ struct Stamped<T> {
 pub(crate) struct MemberMetadata {
     own: Uuid,
     records: BTreeMap<Uuid, Stamped<Record>>,
+    tags: TagInterner,
     intents: BTreeMap<Uuid, Stamped<(u64, Intent)>>,
     /// Versions that were announced without the record.
     noticed: BTreeMap<Uuid, Stamped<(u64, u64)>>,
@@ -56,6 +58,7 @@ impl MemberMetadata {
         Self {
             own,
             records: BTreeMap::new(),
+            tags: TagInterner::default(),
             intents: BTreeMap::new(),
             noticed: BTreeMap::new(),
             touched: Vec::new(),
@@ -281,6 +284,14 @@ impl MemberMetadata {
             .retain(|id, stamped| keep(*id, stamped.at, ORPHAN_RETENTION));
         self.intents
             .retain(|id, stamped| keep(*id, stamped.at, intent_retention));
+        self.tags.prune();
+    }
+
+    /// Removes all metadata of a member at once.
+    pub(crate) fn forget(&mut self, id: Uuid) {
+        self.records.remove(&id);
+        self.noticed.remove(&id);
+        self.intents.remove(&id);
     }
 
     fn stamp<T>(&self, value: T) -> Stamped<T> {
@@ -290,7 +301,8 @@ impl MemberMetadata {
         }
     }
 
-    fn store_record(&mut self, id: Uuid, record: Record) {
+    fn store_record(&mut self, id: Uuid, mut record: Record) {
+        self.tags.intern(&mut record.tags);
         if self
             .noticed
             .get(&id)
@@ -410,12 +422,7 @@ mod tests {
     }
 
     fn identity(generation: u64) -> Identity {
-        Identity {
-            id: OTHER,
-            name: "B".into(),
-            addr: "127.0.0.2:8301".parse().unwrap(),
-            generation,
-        }
+        Identity::new(OTHER, "B", "127.0.0.2:8301".parse().unwrap(), generation)
     }
 
     #[test]

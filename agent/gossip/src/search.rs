@@ -20,7 +20,7 @@ impl Gossip {
     /// The servers that this node remembers, also those that are no longer in the member list.
     pub async fn known_servers(&self) -> Vec<KnownServer> {
         let known = self.ask(|reply| Command::KnownServers { reply }).await;
-        known.unwrap_or_default()
+        known.into_iter().flatten().map(|(_, one)| one).collect()
     }
 
     /// The nodes at `address` that are not living members, each with the address at which it has answered. Changes

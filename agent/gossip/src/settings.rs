@@ -13,6 +13,8 @@ use super::identity::Identity;
 
 /// Default of [`Settings::events`].
 const EVENTS: usize = 1024;
+/// Default of [`Settings::large_pool`].
+const LARGE_POOL: usize = 256;
 /// Name of the WAN pool, which takes the place of a datacenter's name. No datacenter can have it.
 pub(super) const ALL_DATACENTERS: &str = ".wan";
 
@@ -47,6 +49,8 @@ pub struct Settings {
     pub push_pull_interval: Duration,
     /// How long a failed or left member stays in the member list. 72 h.
     pub reconnect_timeout: Duration,
+    /// Number of members above which a pool is large: nothing sends or stores its whole list in one piece then.
+    pub large_pool: usize,
     /// Whether network coordinates are computed from round-trip times and sent with responses to probes.
     pub coordinates: bool,
     /// Whether the coordinates of other members are kept.
@@ -78,12 +82,28 @@ impl Settings {
             gossip_interval: Duration::from_millis(200),
             push_pull_interval: Duration::from_secs(30),
             reconnect_timeout: Duration::from_secs(72 * 60 * 60),
+            large_pool: LARGE_POOL,
             coordinates: true,
             track_coordinates: false,
             events: EVENTS,
             encryption: None,
             allowed_cidrs: Vec::new(),
         }
+    }
+
+    /// Most entries in one page of a comparison: 1,024, or a quarter of a megabyte.
+    pub(crate) fn page_size(&self) -> usize {
+        self.large_pool * 4
+    }
+
+    /// Number of random members that a node learns when it joins a large pool: 32.
+    pub(crate) fn sample_size(&self) -> usize {
+        self.large_pool.div_ceil(8)
+    }
+
+    /// Fewest dead members that are remembered beyond the largest size of the pool: 4,096.
+    pub(crate) fn spare_entries(&self) -> usize {
+        self.large_pool * 16
     }
 
     /// Whether a member may have this address.
@@ -112,12 +132,7 @@ impl Settings {
 
     /// This node in `generation`.
     pub(crate) fn identity(&self, generation: u64) -> Identity {
-        Identity {
-            id: self.id,
-            name: self.name.as_str().into(),
-            addr: self.advertise,
-            generation,
-        }
+        Identity::new(self.id, &self.name, self.advertise, generation)
     }
 
     /// Consul's parameters for the WAN pool of all servers; `name` is `NODE.DATACENTER`.

@@ -13,15 +13,16 @@ use super::affiliation::Summary;
 use super::conflicts::Conflicts;
 use super::encryption::{self, Sealer};
 use super::keyring::KeyringOp;
-use super::{Event, Member, UserEvent, codec, events};
+use super::{Event, Member, MemberList, UserEvent, codec};
 use agent_types::ReportedErrors;
 use agent_types::coordinate::Coordinate;
 
 /// State published by the driver. Readers never wait for it.
 pub(crate) struct Shared {
-    pub(super) members: ArcSwap<Vec<Arc<Member>>>,
-    pub(super) local: ArcSwap<Member>,
+    pub(super) members: ArcSwap<MemberList>,
+    pub(super) local: Arc<ArcSwap<Member>>,
     pub(super) changes: watch::Sender<u64>,
+    pub(super) server_changes: watch::Sender<()>,
     pub(super) events: broadcast::Sender<Event>,
     pub(super) user_events: broadcast::Sender<Arc<UserEvent>>,
     pub(super) event_time: AtomicU64,
@@ -46,9 +47,10 @@ impl Shared {
     pub(super) fn new(local: Member, events: usize, sealer: Option<Arc<Sealer>>) -> Self {
         let local = Arc::new(local);
         Self {
-            members: ArcSwap::from_pointee(vec![Arc::clone(&local)]),
-            local: ArcSwap::new(local),
+            members: ArcSwap::from_pointee(MemberList::from_iter([Arc::clone(&local)])),
+            local: Arc::new(ArcSwap::new(local)),
             changes: watch::Sender::new(0),
+            server_changes: watch::Sender::new(()),
             events: broadcast::Sender::new(events),
             user_events: broadcast::Sender::new(events),
             event_time: AtomicU64::new(0),
@@ -106,14 +108,10 @@ impl Shared {
     }
 
     /// Publishes the member list after these events, then sends the events.
-    pub(super) fn publish(&self, local: Option<Arc<Member>>, new_events: Vec<Event>) {
-        let mut members = Vec::clone(&self.members.load());
-        for event in &new_events {
-            events::apply(event, &mut members);
-        }
-        self.members.store(Arc::new(members));
-        if let Some(local) = local {
-            self.local.store(local);
+    pub(super) fn publish(&self, members: &MemberList, own: Uuid, new_events: Vec<Event>) {
+        let before = self.members.swap(Arc::new(members.clone()));
+        if let Some(local) = members.get(own) {
+            self.local.store(local.clone());
         }
         for event in new_events {
             event.log();
@@ -121,6 +119,9 @@ impl Shared {
             let _ = self.events.send(event);
         }
         self.changes.send_modify(|count| *count += 1);
+        if !Arc::ptr_eq(before.servers(), members.servers()) {
+            self.server_changes.send_replace(());
+        }
     }
 
     pub(super) fn publish_user_events(&self, events: Vec<Arc<UserEvent>>, clock: u64) {

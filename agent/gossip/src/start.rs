@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use super::affiliation::{MEMBER_OF, is_server};
-use super::driver::{Driver, Parts};
+use super::driver::{Command, Driver, Parts};
 use super::encryption::{EncryptedSocket, Sealer};
 use super::known_servers::KnownServers;
 use super::snapshot::{self, Snapshot, Writer};
@@ -26,7 +26,25 @@ const BIND_TRIES: u32 = 16;
 ///
 /// # Errors
 /// Nothing runs after an error.
-pub async fn start(env: Env, mut settings: Settings) -> Result<Gossip, StartError> {
+pub async fn start(env: Env, settings: Settings) -> Result<Gossip, StartError> {
+    start_through(env, settings, |links| links).await
+}
+
+/// What connects a driver with the network.
+pub(crate) struct Links {
+    pub(crate) socket: Arc<dyn Datagrams>,
+    /// Takes the requests that arrive on streams.
+    pub(crate) requests: mpsc::Sender<Command>,
+    /// Most streams that are served at the same time.
+    pub(crate) streams_max: usize,
+}
+
+/// As [`start`], with the links that `relay` returns.
+pub(crate) async fn start_through(
+    env: Env,
+    mut settings: Settings,
+    relay: impl FnOnce(Links) -> Links,
+) -> Result<Gossip, StartError> {
     check_settings(&settings)?;
     let path = settings.snapshot.clone();
     let in_snapshot = |source| StartError::Snapshot {
@@ -72,14 +90,19 @@ pub async fn start(env: Env, mut settings: Settings) -> Result<Gossip, StartErro
     };
     let (commands, commands_out) = mpsc::channel(QUEUE);
     let (requests_in, requests) = mpsc::channel(QUEUE);
-    let served = sync::serve(listener, requests_in.clone(), Arc::clone(&shared));
+    let links = relay(Links {
+        socket,
+        requests: requests_in.clone(),
+        streams_max: sync::STREAMS_MAX,
+    });
+    let served = sync::serve(listener, links.requests, shared.clone(), links.streams_max);
     let driver = Driver::new(Parts {
         writer: Writer::new(Arc::clone(&env.disk), &path),
         env: env.clone(),
         settings: Arc::clone(&settings),
         shared: Arc::clone(&shared),
         identity,
-        socket,
+        socket: links.socket,
         snapshot,
         commands: commands_out,
         requests,
@@ -89,6 +112,7 @@ pub async fn start(env: Env, mut settings: Settings) -> Result<Gossip, StartErro
     tokio::spawn(driver.run());
     Ok(Gossip {
         commands,
+        local: shared.local.clone(),
         shared,
         env,
         settings,
@@ -122,6 +146,9 @@ fn check_settings(settings: &Settings) -> Result<(), StartError> {
         return Err(StartError::Settings(
             "probe_timeout must be more than zero and less than probe_interval",
         ));
+    }
+    if settings.large_pool == 0 {
+        return Err(StartError::Settings("large_pool must be more than zero"));
     }
     if settings.gossip_interval.is_zero() {
         return Err(StartError::Settings(

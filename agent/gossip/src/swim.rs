@@ -31,9 +31,8 @@ const RETRANSMIT_MULT: u32 = 4;
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(30);
 /// Time between announcements to dead members. Exchanges over TCP try them more often.
 const ANNOUNCE_DOWN_INTERVAL: Duration = Duration::from_secs(65);
-/// Multiplied by `reconnect_timeout`: how long SWIM remembers dead members. Longer than they are listed, so that no
-/// other node revives them.
-pub(crate) const DEAD_RETENTION_MULT: u32 = 2;
+/// How often an update is sent however many wait.
+const TRANSMISSIONS_MIN: u32 = 2;
 
 /// How many times longer than in a `small` pool the interval between two comparisons is: once more after each doubling, so that
 /// the load does not grow with the pool. Consul and memberlist do the same.
@@ -42,11 +41,32 @@ pub fn interval_factor(members: usize, small: usize) -> u32 {
     doublings + 1
 }
 
-/// foca's parameters for a pool of `members` living members.
-pub(crate) fn config(settings: &Settings, members: usize) -> Config {
-    let members = members.max(1);
+/// What foca's parameters depend on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Size {
+    /// Number of living members.
+    pub(crate) members: usize,
+    /// Number of waiting updates, in multiples of [`Settings::large_pool`]. Above 0, datagrams cannot carry all news.
+    pub(crate) overload: u32,
+}
+
+impl Size {
+    /// Of a pool with so many members, and few waiting updates.
+    pub(crate) const fn of(members: usize) -> Self {
+        Self {
+            members,
+            overload: 0,
+        }
+    }
+}
+
+/// foca's parameters for a pool of this size.
+pub(crate) fn config(settings: &Settings, size: Size) -> Config {
+    let members = size.members.max(1);
     let digits = members.ilog10() + 1;
-    let transmissions = u8::try_from(RETRANSMIT_MULT * digits).ok();
+    // Each datagram costs a pass over the queue, which would grow for as long as the overload lasts.
+    let transmissions = RETRANSMIT_MULT * digits / size.overload.saturating_add(1);
+    let transmissions = u8::try_from(transmissions.max(TRANSMISSIONS_MIN)).ok();
     let suspicion = f64::from(settings.suspicion_mult.max(1)) * log10(members as f64).max(1.0);
     let every = |frequency, count| {
         Some(PeriodicParams {
@@ -62,11 +82,8 @@ pub(crate) fn config(settings: &Settings, members: usize) -> Config {
             .and_then(NonZeroU8::new)
             .unwrap_or(NonZeroU8::MAX),
         suspect_to_down_after: settings.probe_interval.mul_f64(suspicion),
-        remove_down_after: Some(
-            settings
-                .reconnect_timeout
-                .saturating_mul(DEAD_RETENTION_MULT),
-        ),
+        // The driver removes them.
+        remove_down_after: None,
         // Leaves space for encryption in any case: a pool that is being switched to encryption has both kinds of
         // members.
         max_packet_size: nonzero(DATAGRAM_MAX - DATAGRAM_OVERHEAD - encryption::DATAGRAM_OVERHEAD),
@@ -140,6 +157,8 @@ pub(crate) enum Due {
     Swim(Timer<Identity>),
     /// Compare the state with a random living member.
     PushPull,
+    /// The same outside the regular interval, if it is still due at this time.
+    Compare(Instant),
     /// Exchange the full state once, outside the regular interval.
     Sync,
     /// Contact failed members and missing servers.
@@ -265,7 +284,7 @@ mod tests {
     #[test]
     fn suspicion_timeout_grows_with_the_pool() {
         let seconds = |members| {
-            config(&settings(), members)
+            config(&settings(), Size::of(members))
                 .suspect_to_down_after
                 .as_secs_f64()
         };
@@ -276,9 +295,20 @@ mod tests {
 
     #[test]
     fn updates_are_sent_more_often_in_large_pools() {
-        let times = |members| config(&settings(), members).max_transmissions.get();
+        let times = |members| {
+            config(&settings(), Size::of(members))
+                .max_transmissions
+                .get()
+        };
         assert_eq!((times(0), times(3), times(9), times(99)), (4, 4, 4, 8));
         assert!(times(usize::MAX) > 50);
+    }
+
+    #[test]
+    fn updates_are_sent_less_often_while_many_wait() {
+        let members = 20_000;
+        let times = |overload| config(&settings(), Size { members, overload }).max_transmissions;
+        assert_eq!([0, 1, 4, 99].map(|n| times(n).get()), [20, 10, 4, 2]);
     }
 
     #[test]

@@ -22,7 +22,7 @@ use agent_env::{BoxStream, Env, Listener};
 /// Time limit of an exchange, on both sides.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 /// Most streams served at the same time, which limits memory to as many frames. More wait in the kernel's queue.
-const STREAMS_MAX: usize = 32;
+pub(crate) const STREAMS_MAX: usize = 32;
 /// Pause after an error of the listener, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -240,8 +240,9 @@ pub(crate) async fn serve(
     mut listener: Box<dyn Listener>,
     requests: mpsc::Sender<Command>,
     shared: Arc<Shared>,
+    streams_max: usize,
 ) {
-    let permits = Arc::new(Semaphore::new(STREAMS_MAX));
+    let permits = Arc::new(Semaphore::new(streams_max));
     let mut tasks = JoinSet::new();
     loop {
         while tasks.try_join_next().is_some() {}

@@ -1,21 +1,49 @@
 //! The tags of a member. Every member stores those of all others, so they are compact.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// The tag with the node id. It is stored apart, because all others are the same for most members.
+const ID: &str = "id";
+
 /// Tags of a member, by name: role, dc, id, port, bootstrap, expect, cluster and so on.
 ///
-/// Takes two allocations, however many tags there are, and clones share them. Tags are stored in several places and
-/// rarely change.
+/// Clones share their memory. Tags are stored in several places and rarely change.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Tags {
+    /// With an empty value for [`ID`].
+    packed: Arc<Packed>,
+    id: Option<Arc<str>>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Packed {
     /// Name, value, name, value and so on, sorted by name.
-    text: Arc<str>,
+    text: Box<str>,
     /// End offset of each of these in `text`.
-    ends: Arc<[u32]>,
+    ends: Box<[u32]>,
+}
+
+/// Lets the tags of different members share their memory.
+#[derive(Default)]
+pub(crate) struct TagInterner(BTreeSet<Arc<Packed>>);
+
+impl TagInterner {
+    /// Makes `tags` use the memory of earlier ones that differ only in the node id.
+    pub(crate) fn intern(&mut self, tags: &mut Tags) {
+        match self.0.get(&tags.packed) {
+            Some(known) => tags.packed = known.clone(),
+            None => drop(self.0.insert(tags.packed.clone())),
+        }
+    }
+
+    /// Frees what no tags use.
+    pub(crate) fn prune(&mut self) {
+        self.0.retain(|packed| Arc::strong_count(packed) > 1);
+    }
 }
 
 impl Tags {
@@ -26,12 +54,12 @@ impl Tags {
 
     /// Number of tags.
     pub fn len(&self) -> usize {
-        self.ends.len() / 2
+        self.packed.ends.len() / 2
     }
 
     /// Whether there are no tags.
     pub fn is_empty(&self) -> bool {
-        self.ends.is_empty()
+        self.packed.ends.is_empty()
     }
 
     /// The value of a tag.
@@ -48,13 +76,19 @@ impl Tags {
 
     /// Names and values, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        let mut begin = 0;
-        self.ends.chunks_exact(2).map(move |ends| {
+        let (Packed { text, ends }, mut begin) = (&*self.packed, 0);
+        ends.chunks_exact(2).map(move |ends| {
             let (middle, end) = (ends[0] as usize, ends[1] as usize);
-            let pair = (&self.text[begin..middle], &self.text[middle..end]);
+            let (name, value) = (&text[begin..middle], &text[middle..end]);
             begin = end;
-            pair
+            let id = self.id.as_deref().filter(|_| name == ID);
+            (name, id.unwrap_or(value))
         })
+    }
+
+    /// Whether both are known to differ in the node id at most. Takes no time, unlike a comparison.
+    pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.packed, &other.packed)
     }
 
     /// Sets a tag.
@@ -83,17 +117,21 @@ impl<N: AsRef<str> + Ord, V: AsRef<str>> FromIterator<(N, V)> for Tags {
         let sorted: BTreeMap<N, V> = pairs.into_iter().collect();
         let mut text = String::new();
         let mut ends = Vec::with_capacity(2 * sorted.len());
+        let mut id = None;
         for (name, value) in &sorted {
-            for part in [name.as_ref(), value.as_ref()] {
+            let (name, mut value) = (name.as_ref(), value.as_ref());
+            if name == ID {
+                id = Some(std::mem::take(&mut value).into());
+            }
+            for part in [name, value] {
                 // Far below 4 GiB: `codec::tags_fit` limits a node's own tags, and the frame size those of others.
                 text.push_str(part);
                 ends.push(u32::try_from(text.len()).unwrap_or(u32::MAX));
             }
         }
-        Self {
-            text: text.into(),
-            ends: ends.into(),
-        }
+        let (text, ends) = (text.into(), ends.into());
+        let packed = Arc::new(Packed { text, ends });
+        Self { packed, id }
     }
 }
 
@@ -128,10 +166,25 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn tags_that_differ_in_the_node_id_share_their_memory() {
+        let mut interner = TagInterner::default();
+        let mut all = ["1", "2"].map(|id| Tags::from([("id", id), ("role", "node")]));
+        all.iter_mut().for_each(|tags| interner.intern(tags));
+        assert!(all[0].is_shared_with(&all[1]));
+        assert_eq!(
+            all.each_ref().map(|tags| tags.get("id")),
+            [Some("1"), Some("2")]
+        );
+        drop(all);
+        interner.prune();
+        assert!(interner.0.is_empty());
+    }
+
     proptest! {
         #[test]
         fn tags_behave_and_serialize_like_a_map(
-            map in proptest::collection::btree_map(".{0,5}", ".{0,5}", 0..6),
+            map in proptest::collection::btree_map("id|.{0,5}", ".{0,5}", 0..6),
             name in ".{0,5}",
         ) {
             let tags: Tags = map.clone().into_iter().collect();

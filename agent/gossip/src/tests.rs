@@ -12,6 +12,7 @@ mod clusters;
 mod compare;
 mod copies;
 mod join;
+mod large;
 mod leave;
 mod partition;
 mod restart;

@@ -22,6 +22,8 @@ const FORCE_SHARE: f64 = 0.25;
 const ADJUSTMENT_WINDOW: usize = 20;
 /// Smallest height in seconds.
 const HEIGHT_MIN: f64 = 10e-6;
+/// Most peers in the median filter. Among more, the next sample of a peer comes too late to be of use.
+const FILTERED_PEERS_MAX: usize = 1024;
 /// Number of samples per peer in the median filter, which ignores single slow answers.
 const LATENCY_WINDOW: usize = 3;
 /// Distance from the origin, in seconds, at which gravity is one second.
@@ -208,6 +210,9 @@ impl Vivaldi {
 
     /// Adds a sample and returns the median of the peer's latest ones.
     fn filter(&mut self, peer: Uuid, seconds: f64) -> f64 {
+        if self.latencies.len() >= FILTERED_PEERS_MAX && !self.latencies.contains_key(&peer) {
+            return seconds;
+        }
         let window = self.latencies.entry(peer).or_default();
         window.push_back(seconds);
         if window.len() > LATENCY_WINDOW {

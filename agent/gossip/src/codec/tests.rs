@@ -13,12 +13,7 @@ fn identities() -> impl Strategy<Value = Identity> {
     let addresses = (any::<std::net::IpAddr>(), any::<u16>());
     let names = proptest::string::string_regex("[a-zA-Zé.-]{1,60}").unwrap();
     (any::<u128>(), names, addresses, any::<u64>()).prop_map(|(id, name, addr, generation)| {
-        Identity {
-            id: Uuid::from_u128(id),
-            name: name.as_str().into(),
-            addr: addr.into(),
-            generation,
-        }
+        Identity::new(Uuid::from_u128(id), &name, addr.into(), generation)
     })
 }
 
@@ -76,6 +71,7 @@ fn exchanges() -> impl Strategy<Value = Exchange> {
             event_clock,
             events,
             digest,
+            paging: None,
             summary: digest
                 .filter(|digest| digest.states % 2 == 0)
                 .map(|digest| Summary {
@@ -285,18 +281,14 @@ fn an_announced_count_does_not_allocate() {
     let exchange = Exchange {
         hello: Hello {
             instance: 1,
-            identity: Identity {
-                id: Uuid::nil(),
-                name: "A".into(),
-                addr: "127.0.0.1:1".parse().unwrap(),
-                generation: 1,
-            },
+            identity: Identity::new(Uuid::nil(), "A", "127.0.0.1:1".parse().unwrap(), 1),
             to: None,
             datacenter: String::new(),
         },
         entries: Vec::new(),
         event_clock: 7,
         summary: None,
+        paging: None,
         events: Vec::new(),
         digest: None,
     };
@@ -340,12 +332,12 @@ fn outcome<T, E: std::fmt::Display>(kind: &str, result: std::result::Result<T, E
 
 #[test]
 fn no_datagram_makes_the_decoders_panic() {
-    let src = Identity {
-        id: uuid::Uuid::from_u128(1),
-        name: "A".into(),
-        addr: "127.0.0.1:8301".parse().unwrap(),
-        generation: 3,
-    };
+    let src = Identity::new(
+        uuid::Uuid::from_u128(1),
+        "A",
+        "127.0.0.1:8301".parse().unwrap(),
+        3,
+    );
     let header = Header {
         src: src.clone(),
         src_incarnation: 1,
@@ -385,4 +377,17 @@ fn no_frame_of_an_exchange_makes_the_decoder_panic() {
         }
         outcome("exchange", Exchange::decode(bytes))
     });
+}
+
+proptest! {
+    #[test]
+    fn paging_is_appended_to_a_message_of_release_0_3_0(exchange in exchanges(), hashes in vec(any::<u64>(), 0..4)) {
+        let page = Page { first: Uuid::nil(), last: Uuid::max(), hashes };
+        for paging in [Paging::Offer, Paging::Partial, Paging::Page(page)] {
+            let new = exchange.clone().with_paging(paging);
+            let old = Exchange { paging: None, ..new.clone() };
+            prop_assert!(new.encode().starts_with(&old.encode()));
+            prop_assert_eq!(Exchange::decode(&new.encode()), Ok(new));
+        }
+    }
 }

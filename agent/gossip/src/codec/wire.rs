@@ -216,12 +216,12 @@ impl<'a> Reader<'a> {
         if name.is_empty() {
             return Err(DecodeError::Invalid("name"));
         }
-        Ok(Identity {
+        Ok(Identity::new(
             id,
-            name: name.into(),
-            addr: SocketAddr::new(ip, port),
+            name,
+            SocketAddr::new(ip, port),
             generation,
-        })
+        ))
     }
 
     pub(crate) fn member(&mut self) -> Result<Member<Identity>> {

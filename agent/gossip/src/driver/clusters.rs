@@ -189,9 +189,9 @@ impl Driver {
 
     /// Calls `describe` with the two clusters that keep this pool and that of `theirs` apart, if there are such.
     fn clash<T>(&self, theirs: &Exchange, describe: impl FnOnce(Clash<'_>) -> T) -> Option<T> {
-        let listed = |who: &Identity| self.view.member(who.id).filter(|m| is_active(m.status));
-        let alive = self.view.alive();
-        let alive = alive.filter_map(|who| Some((who, &listed(who)?.tags)));
+        let servers = self.view.list().servers().iter();
+        let alive = servers.filter(|member| is_active(member.status));
+        let alive = alive.filter_map(|one| Some((self.view.swim_state(one.id)?.0, &one.tags)));
         let tags = self.own_tags();
         let ours = Pool {
             speaker: (&self.identity, &tags),

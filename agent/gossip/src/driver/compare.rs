@@ -1,63 +1,263 @@
-//! Compares the state of two members by digest. Most of the time it is the same, and need not be sent.
+//! Compares the state of two members by digest. Most of the time it is the same, and need not be sent. If it differs, a
+//! small pool sends all of it, and a large one only the differing entries (`pages`).
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use foca::Member;
 use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::super::affiliation::is_server;
 use super::super::codec::{Digest, Entry, Exchange, FrameKind};
 use super::super::identity::Identity;
+use super::super::metadata::MemberMetadata;
+use super::super::pages::{Hashed, Page, Paging};
+use super::super::swim::{Due, interval_factor};
 use super::{Driver, ExchangePurpose};
 
+/// Pools larger than this exchange state less often, to limit the load. memberlist's threshold.
+const SMALL_PUSH_PULL: usize = 32;
+
+/// Most pages of one comparison: several times as many as the largest pool needs.
+const PAGES_MAX: u32 = 1024;
+
+/// The comparisons of a member of a large pool.
+#[derive(Default)]
+pub(super) struct Comparisons {
+    /// When one is due, apart from the periodic ones.
+    due: Option<Instant>,
+    /// Whether one is in progress in pages.
+    is_paging: bool,
+    /// Whether this node has got a part of a large list, and has completed no comparison since.
+    pub(super) has_partial_list: bool,
+    /// Changes that exchanges have brought since the last one began.
+    changes: usize,
+}
+
 impl Driver {
+    /// The periodic comparison.
+    pub(super) fn push_pull(&mut self) {
+        let factor = interval_factor(self.sized_for.members, SMALL_PUSH_PULL);
+        let interval = self.settings.push_pull_interval;
+        self.set_timer(interval.saturating_mul(factor), Due::PushPull);
+        if let Some(with) = self.random_member(None) {
+            self.compare(with);
+        }
+    }
+
+    /// Schedules a comparison, because more is changing than datagrams can carry. As long as that lasts, news reaches
+    /// about three times as many members with each round.
+    pub(super) fn compare_soon(&mut self) {
+        if self.comparisons.due.is_none() {
+            let shortest = self.settings.push_pull_interval / 6;
+            self.compare_after(shortest + self.random_time(shortest));
+        }
+    }
+
+    /// Reacts to a message from which entries were left out.
+    pub(super) fn complete_list(&mut self) {
+        if self.is_large() {
+            return self.compare_soon();
+        }
+        self.comparisons.has_partial_list = true;
+        self.compare_after(Duration::ZERO);
+    }
+
+    /// Counts the changes that an exchange has brought. After many, there are probably more.
+    pub(super) fn count_changes(&mut self, changes: usize) {
+        self.comparisons.changes += changes;
+        if self.is_large() && self.comparisons.changes > self.settings.sample_size() {
+            self.compare_soon();
+        }
+    }
+
+    fn compare_after(&mut self, pause: Duration) {
+        let at = Instant::now() + pause;
+        self.comparisons.due = Some(at);
+        self.timers.set(at, Due::Compare(at));
+    }
+
+    /// Whether a comparison is due or in progress, apart from the periodic ones.
+    pub(super) fn is_comparing(&self) -> bool {
+        self.comparisons.due.is_some() || self.comparisons.is_paging
+    }
+
+    /// Starts the comparison that was scheduled for `at`, unless another one has replaced it.
+    pub(super) fn compare_as_scheduled(&mut self, at: Instant) {
+        if self.comparisons.due.take_if(|due| *due == at).is_none() {
+            return;
+        }
+        if self.comparisons.is_paging {
+            return self.compare_soon();
+        }
+        // Whole lists come from clients, or a mass start would cost the servers the square of its size. Servers also
+        // ask each other, because each knows best who has joined through it.
+        let wants_server = is_server(&self.settings.tags)
+            && !self.comparisons.has_partial_list
+            && self.env.random.below(2) == 0;
+        let is_listed_server = |who: &Identity| self.is_server(who.id);
+        let preferred = if wants_server {
+            self.shuffled_members().find(|who| is_listed_server(who))
+        } else {
+            self.shuffled_members().find(|who| !is_listed_server(who))
+        };
+        if let Some(with) = preferred.cloned().or_else(|| self.random_member(None)) {
+            self.compare(with);
+        }
+    }
+
     /// Compares the state with that of `with`. If it differs, both send the differing part.
     pub(super) fn compare(&mut self, with: Identity) {
-        let request = self.digest_request(with.id);
-        let purpose = ExchangePurpose::Compare { with: with.clone() };
-        self.send_request(request, with.addr, FrameKind::Sync, purpose);
+        self.comparisons.changes = 0;
+        let (sent, addr) = (self.digest(), with.addr);
+        let request = self.request_with(sent, with.id);
+        let purpose = ExchangePurpose::Compare { with, sent };
+        self.send_request(request, addr, FrameKind::Sync, purpose);
     }
 
     /// A request whose response holds only the parts that differ from this node's state.
     pub(super) fn digest_request(&self, with: Uuid) -> Exchange {
-        Exchange {
-            digest: Some(self.digest()),
+        self.request_with(self.digest(), with)
+    }
+
+    fn request_with(&self, digest: Digest, with: Uuid) -> Exchange {
+        let request = Exchange {
+            digest: Some(digest),
             ..self.own_state(Some(with))
-        }
+        };
+        request.with_paging(Paging::Offer)
     }
 
     /// The response to a member whose state has the digest `theirs`.
-    pub(super) fn differing_state(&self, to: Option<Uuid>, theirs: Digest) -> Exchange {
+    pub(super) fn differing_state(&self, request: &Exchange, theirs: Digest) -> Exchange {
+        let to = Some(request.hello.identity.id);
+        if let Some(Paging::Page(page)) = &request.paging {
+            let members = self.members_between(page.first, page.last);
+            let (page, ids) = page.respond(self.hashes(&members), self.settings.page_size());
+            let response = self.exchange_with(to, self.entries_of(members, ids));
+            return response.with_paging(Paging::Page(page));
+        }
         let own = self.digest();
         let (states, events) = (theirs.states != own.states, theirs.events != own.events);
-        Exchange {
+        let is_partial = states && request.paging.is_some() && self.has_large_list();
+        let response = Exchange {
             digest: Some(own),
-            ..self.known_state(to, states, events)
+            ..self.known_state(to, states && !is_partial, events)
+        };
+        match &request.paging {
+            None => response,
+            Some(_) if is_partial => response.with_paging(Paging::Partial),
+            Some(_) => response.with_paging(Paging::Offer),
         }
     }
 
     /// Handles the response to a comparison, after it has been merged. If the digests still differ, `with` lacks
     /// something and is sent it; so is a member of an older version, which sends no digest.
-    pub(super) fn compared(&mut self, with: &Identity, theirs: Option<Digest>) {
-        let own = self.digest();
-        let states = theirs.is_none_or(|theirs| theirs.states != own.states);
-        let events = theirs.is_none_or(|theirs| theirs.events != own.events);
+    pub(super) fn compared(&mut self, with: Identity, sent: Digest, response: &Exchange) {
+        let theirs = response.digest;
+        let differs = theirs.is_none_or(|theirs| theirs.states != sent.states);
+        let needs_pages = match response.paging {
+            None => false,
+            Some(Paging::Partial) => true,
+            Some(_) => differs && self.has_large_list(),
+        };
+        let states = differs
+            && !needs_pages
+            && theirs.is_none_or(|theirs| theirs.states != self.digest().states);
+        let events = theirs.is_none_or(|theirs| theirs.events != self.event_digest());
         if states || events {
             let rest = self.known_state(Some(with.id), states, events);
             self.send_request(rest, with.addr, FrameKind::Push, ExchangePurpose::Routine);
         }
+        if !needs_pages {
+            // A member that is still fetching the list itself cannot complete it.
+            if self.comparisons.has_partial_list && !self.has_large_list() && differs {
+                self.compare_soon();
+            } else {
+                self.comparisons.has_partial_list = false;
+            }
+        } else if !std::mem::replace(&mut self.comparisons.is_paging, true) {
+            self.request_page(with, Uuid::nil(), 0);
+        }
+    }
+
+    fn request_page(&mut self, with: Identity, first: Uuid, number: u32) {
+        let members = self.members_between(first, Uuid::max());
+        let page = Page::request(first, self.hashes(&members), self.settings.page_size());
+        let request = self.own_state(Some(with.id));
+        let (request, addr) = (request.with_paging(Paging::Page(page)), with.addr);
+        let purpose = ExchangePurpose::Page { with, number };
+        self.send_request(request, addr, FrameKind::Sync, purpose);
+    }
+
+    /// Handles the end of the request for a page. Its response has been merged, if there is one.
+    pub(super) fn paged(&mut self, with: Identity, number: u32, response: Option<&Exchange>) {
+        let Some(Paging::Page(page)) = response.and_then(|response| response.paging.as_ref())
+        else {
+            self.comparisons.is_paging = false;
+            return self.compare_soon();
+        };
+        let members = self.members_between(page.first, page.last);
+        let lacking = page.lacking(self.hashes(&members));
+        if !lacking.is_empty() {
+            let rest = self.exchange_with(Some(with.id), self.entries_of(members, lacking));
+            self.send_request(rest, with.addr, FrameKind::Push, ExchangePurpose::Routine);
+        }
+        match page.next().filter(|_| number < PAGES_MAX) {
+            Some(first) => self.request_page(with, first, number + 1),
+            None => {
+                (
+                    self.comparisons.is_paging,
+                    self.comparisons.has_partial_list,
+                ) = (false, false)
+            }
+        }
+    }
+
+    /// The other members in a range of node ids, ascending. This node's own entry is in every message.
+    fn members_between(&self, first: Uuid, last: Uuid) -> Vec<&Member<Identity>> {
+        let is_meant = |id: Uuid| id != self.settings.id && (first..=last).contains(&id);
+        let members = self.swim.iter_membership_state();
+        let mut members: Vec<_> = members.filter(|one| is_meant(one.id().id)).collect();
+        members.sort_unstable_by_key(|member| member.id().id);
+        members
+    }
+
+    /// The hashes of those members that are of this cluster.
+    fn hashes(&self, members: &[&Member<Identity>]) -> impl Iterator<Item = Hashed> {
+        members.iter().filter_map(|member| {
+            let metadata = self.metadata.lock();
+            let is_own = !metadata.is_foreign(member.id());
+            is_own.then(|| (member.id().id, digest_of(member, &metadata)))
+        })
+    }
+
+    /// This node's entry, and those of the members with these ids.
+    fn entries_of(&self, members: Vec<&Member<Identity>>, ids: Vec<Uuid>) -> Vec<Entry> {
+        let ids = BTreeSet::from_iter(ids);
+        let members = members.into_iter().filter(|one| ids.contains(&one.id().id));
+        let entries = members.map(|member| self.entry(member.clone()));
+        std::iter::once(self.own_entry()).chain(entries).collect()
     }
 
     /// Digest of everything that this node knows.
     fn digest(&self) -> Digest {
-        let events = {
-            let metadata = self.metadata.lock();
-            sum(metadata
-                .user
-                .known()
-                .map(|event| short(event.id.as_bytes())))
-        };
+        // In the order of the ids, because their metadata is stored in that order.
+        let others = self.members_between(Uuid::nil(), Uuid::max());
+        let own = self.own_entry().member;
+        let own = digest_of(&own, &self.metadata.lock());
         Digest {
-            states: sum(self.entries().iter().map(digest_of)),
-            events,
+            states: sum(self.hashes(&others).map(|(_, hash)| hash)).wrapping_add(own),
+            events: self.event_digest(),
         }
+    }
+
+    fn event_digest(&self) -> u64 {
+        let metadata = self.metadata.lock();
+        let events = metadata.user.known();
+        sum(events.map(|event| short(event.id.as_bytes())))
     }
 }
 
@@ -67,24 +267,22 @@ fn sum(numbers: impl Iterator<Item = u64>) -> u64 {
 }
 
 /// Hash of what this node knows of a member. Leaves out how long it has been down, which always differs.
-fn digest_of(entry: &Entry) -> u64 {
-    let (who, record) = (entry.member.id(), entry.record.as_ref());
+fn digest_of(member: &Member<Identity>, metadata: &MemberMetadata) -> u64 {
+    let who = member.id();
     // The incarnation of a dead member is not the same everywhere, and does not matter.
-    let incarnation = match entry.member.state() {
+    let incarnation = match member.state() {
         foca::State::Down => 0,
-        _ => entry.member.incarnation(),
+        _ => member.incarnation(),
     };
-    let intent = entry
-        .intent
-        .map_or((0, 0), |(life, intent)| (life, intent as u8));
-    let record = record.map_or((0, 0), |record| {
+    let intent = (metadata.intent(who.id)).map_or((0, 0), |(life, intent)| (life, intent as u8));
+    let record = metadata.record(who.id).map_or((0, 0), |record| {
         (record.generation, record.version.saturating_add(1))
     });
     let mut bytes = Vec::with_capacity(64);
     bytes.extend_from_slice(who.id.as_bytes());
     bytes.extend_from_slice(&who.generation.to_be_bytes());
     bytes.extend_from_slice(&incarnation.to_be_bytes());
-    bytes.push(match entry.member.state() {
+    bytes.push(match member.state() {
         foca::State::Alive => 1,
         foca::State::Suspect => 2,
         foca::State::Down => 3,

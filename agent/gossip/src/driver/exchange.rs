@@ -1,5 +1,6 @@
 //! The driver's part of the TCP exchange: requests, responses, merging, and the periodic exchanges.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,25 +9,19 @@ use std::time::Duration;
 use foca::{Member, State};
 use uuid::Uuid;
 
-use super::super::codec::{Digest, Entry, Exchange, FrameKind, Item};
+use super::super::affiliation::is_server;
+use super::super::codec::{Entry, Exchange, FrameKind, Item};
 use super::super::conflicts::{Conflict, in_use};
 use super::super::events::{collision, is_active};
 use super::super::holder::{HAS_LEFT, OTHER_NODE};
 use super::super::identity::Identity;
+use super::super::pages::Paging;
 use super::super::record::Intent;
 use super::super::settings::ALL_DATACENTERS;
-use super::super::swim::{DEAD_RETENTION_MULT, Due, interval_factor};
+use super::super::swim::Due;
 use super::super::{JoinError, sync};
 use super::{Command, Driver, ExchangePurpose, Phase, log_failure};
 
-/// Pools larger than this exchange state less often, to limit the load. memberlist's threshold.
-const SMALL_PUSH_PULL: usize = 32;
-/// Fraction of `reconnect_timeout` between two searches for expired members.
-const REAP_SHARE: u32 = 10;
-/// Shortest and longest time between these searches.
-const REAP_INTERVAL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(30));
-/// Longest time between attempts to fetch a missing record.
-const FETCH_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Most new items of one exchange that are broadcast in datagrams. If there are more, as after a merge of two pools,
 /// none is broadcast, and they spread by exchanges.
 const NEW_ITEMS_MAX: usize = 16;
@@ -53,28 +48,23 @@ impl Refusal {
 impl Driver {
     pub(super) fn set_periodic_timers(&mut self) {
         // Random, so that members that started together do not all exchange at the same time.
-        let spread = |driver: &Self, interval: Duration| {
-            let millis = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
-            Duration::from_millis(driver.env.random.below(millis.max(1)))
-        };
         let half = self.settings.push_pull_interval / 2;
-        let first_sync = half + spread(self, half);
+        let first_sync = half + self.random_time(half);
         self.set_timer(first_sync, Due::PushPull);
         let reconnect = self.reconnect_interval();
-        let first_reconnect = reconnect / 2 + spread(self, reconnect / 2);
+        let first_reconnect = reconnect / 2 + self.random_time(reconnect / 2);
         self.set_timer(first_reconnect, Due::Reconnect);
         self.set_timer(self.reap_interval(), Due::Reap);
-    }
-
-    fn reap_interval(&self) -> Duration {
-        (self.settings.reconnect_timeout / REAP_SHARE).clamp(REAP_INTERVAL.0, REAP_INTERVAL.1)
     }
 
     /// Creates a request of this kind.
     pub(super) fn request(&self, kind: FrameKind, to: Option<Uuid>) -> Exchange {
         match kind {
-            FrameKind::Join => self.introduction(to),
-            FrameKind::Sync => self.full_state(to),
+            // Only a server's join can be the first contact between two large pools, whose names must all be compared.
+            FrameKind::Join if to.is_none() && is_server(&self.settings.tags) => {
+                self.introduction(to).with_paging(Paging::Offer)
+            }
+            FrameKind::Join => self.short_introduction(to),
             _ => self.own_state(to),
         }
     }
@@ -86,14 +76,55 @@ impl Driver {
 
     /// A join or its answer: the full state, and what this node knows about its cluster.
     fn introduction(&self, to: Option<Uuid>) -> Exchange {
+        self.with_summary(self.full_state(to))
+    }
+
+    /// As [`Self::introduction`]. Of a large pool it has only the servers and a sample of the other members, from one of
+    /// which the receiver then fetches the rest.
+    fn short_introduction(&self, to: Option<Uuid>) -> Exchange {
+        if !self.is_large() {
+            return self.introduction(to).with_paging(Paging::Offer);
+        }
+        // The receiver must learn what is known about itself, such as that it is dead.
+        let servers = self.view.list().servers().iter().map(|server| server.id);
+        let ids: Vec<Uuid> = servers.chain(to).collect();
+        let is_named = |member: &&Member<Identity>| ids.contains(&member.id().id);
+        let named = self.swim.iter_membership_state().filter(is_named);
+        let sample = self.shuffled_states().take(self.settings.sample_size());
+        let members = named.chain(sample.filter(|member| !is_named(member)));
+        let members = members.filter(|member| member.id().id != self.settings.id);
+        let entries = members.map(|member| self.entry(member.clone()));
+        let message = Exchange {
+            entries: std::iter::once(self.own_entry()).chain(entries).collect(),
+            ..self.known_state(to, false, true)
+        };
+        self.with_summary(message).with_paging(Paging::Partial)
+    }
+
+    fn with_summary(&self, message: Exchange) -> Exchange {
         Exchange {
             // No release compares it in a join.
-            digest: Some(Digest {
-                states: 0,
-                events: 0,
-            }),
+            digest: Some(Default::default()),
             summary: Some(self.summary()),
-            ..self.full_state(to)
+            ..message
+        }
+    }
+
+    /// Message with this node's own entry, and with what it knows about the receiver.
+    pub(super) fn mutual_state(&self, to: Uuid) -> Exchange {
+        let mut members = self.swim.iter_membership_state();
+        let theirs = members.find(|member| member.id().id == to);
+        let theirs = theirs.map(|member| self.entry(member.clone()));
+        let entries = std::iter::once(self.own_entry()).chain(theirs).collect();
+        self.exchange_with(Some(to), entries)
+    }
+
+    /// The answer to a join.
+    fn answer_to_join(&self, request: &Exchange) -> Exchange {
+        let to = Some(request.hello.identity.id);
+        match request.paging {
+            Some(_) => self.short_introduction(to),
+            None => self.introduction(to),
         }
     }
 
@@ -213,14 +244,9 @@ impl Driver {
             return Err(Refusal::Foreign { reason, successor });
         }
         if kind == FrameKind::Join {
-            let is_listed = |identity: &&Identity| {
-                self.view
-                    .member(identity.id)
-                    .is_some_and(|member| is_active(member.status))
-            };
-            let ours: Vec<_> = self.view.alive().filter(is_listed).collect();
             let tags = theirs.sender_entry().map(Entry::tags).unwrap_or_default();
-            let reason = collision(&ours, &hello.identity, &theirs.entries);
+            let living_named = |name: &str| self.view.living_named(name);
+            let reason = collision(living_named, &hello.identity, &theirs.entries);
             if let Some(reason) = reason.or_else(|| self.reserved_name(&hello.identity, &tags)) {
                 return Err(Refusal::Other(reason));
             }
@@ -242,8 +268,10 @@ impl Driver {
             Ok(true) => self.merge(kind, &request),
             Ok(false) => {}
             // A sender that has a summary finds out the same from the answer, and so can report it, too.
-            Err(Refusal::Foreign { .. }) if request.summary.is_some() => {
-                return Ok(self.introduction(to));
+            Err(Refusal::Foreign { .. })
+                if kind == FrameKind::Join && request.summary.is_some() =>
+            {
+                return Ok(self.answer_to_join(&request));
             }
             Err(refusal) => {
                 let reason = refusal.into_reason();
@@ -261,8 +289,9 @@ impl Driver {
             self.adopt_identity();
         }
         Ok(match (kind, request.digest) {
-            (FrameKind::Sync, Some(digest)) => self.differing_state(to, digest),
-            (FrameKind::Join | FrameKind::Sync, _) => self.request(kind, to),
+            (FrameKind::Sync, Some(digest)) => self.differing_state(&request, digest),
+            (FrameKind::Sync, None) => self.full_state(to),
+            (FrameKind::Join, _) => self.answer_to_join(&request),
             (FrameKind::Fetch, _) => self.own_state(to),
             _ => self.exchange_with(to, Vec::new()),
         })
@@ -293,11 +322,23 @@ impl Driver {
         self.adopt_cluster_of(theirs);
         let entries = theirs.entries.iter();
         let entries = entries.filter(|entry| self.settings.allows(entry.member.id().addr));
+        let is_full = self.is_full();
+        let entries = entries.filter(|entry| {
+            let is_unknown = || self.view.swim_state(entry.member.id().id).is_none();
+            !(is_full && entry.member.state() == State::Down && is_unknown())
+        });
         let entries = entries.filter(|entry| self.metadata.lock().hold_move(entry).is_none());
         let entries: Vec<&Entry> = entries.collect();
         let sender = &theirs.hello.identity;
         // A node that knew no other member learns the whole pool here. Broadcasting that would cause a flood.
         let was_alone = self.swim.num_members() == 0;
+        if kind == FrameKind::Join && theirs.paging == Some(Paging::Partial) {
+            self.complete_list();
+        }
+        let is_large = self.is_large();
+        // Neither do datagrams carry what is more than they can keep up with. Comparisons spread that.
+        let is_flood = is_large && (entries.len() > NEW_ITEMS_MAX || self.overload() > 0);
+        let is_news = !was_alone && !is_flood;
         let mut new_items: Vec<Item> = Vec::new();
         {
             let mut metadata = self.metadata.lock();
@@ -319,42 +360,46 @@ impl Driver {
                 }
             }
         }
-        let replaced: Vec<Identity> = self
-            .view
-            .alive()
-            .filter(|old| {
-                // Same name and address with another node id: the old node cannot be running.
-                kind == FrameKind::Join
-                    && old.id != sender.id
-                    && old.id != self.settings.id
-                    && old.addr == sender.addr
-                    && old.folded_name() == sender.folded_name()
-            })
-            .cloned()
-            .collect();
-        let updates = entries
-            .iter()
-            .map(|entry| &entry.member)
-            .filter(|member| {
-                // foca would list earlier generations of this node as dead members.
-                member.id().id != self.settings.id || *member.id() == self.identity
-            })
-            .map(|member| self.metadata.lock().downgrade_death(member.clone()))
-            .chain(replaced.into_iter().map(Member::down));
-        let applied = (self.swim).apply_many(updates, !was_alone, &mut self.outbox);
+        let mut updates = self.updates_in(&entries);
+        if kind == FrameKind::Join {
+            // Same name and address with another node id: the old node cannot be running.
+            let replaced = self.view.living_named(&sender.name).filter(|old| {
+                old.addr == sender.addr && old.id != sender.id && old.id != self.settings.id
+            });
+            updates.extend(replaced.cloned().map(Member::down));
+        }
+        let applied = (self.swim).apply_many(updates.into_iter(), is_news, &mut self.outbox);
         log_failure("merge", applied);
+        self.count_changes(new_items.len().max(self.outbox.notifications.len()));
         self.apply_notifications();
         self.merge_dead_members(&entries);
         self.revive(&theirs.entries);
         let anything_new = !new_items.is_empty() || self.swim.updates_backlog() > 0;
-        if new_items.len() <= NEW_ITEMS_MAX && !was_alone {
+        if new_items.len() <= NEW_ITEMS_MAX && is_news {
             for item in new_items {
                 self.broadcast(item);
             }
         }
-        if anything_new {
+        if anything_new && !is_large {
             self.gossip();
         }
+    }
+
+    /// The updates for foca in these entries.
+    fn updates_in(&self, entries: &[&Entry]) -> Vec<Member<Identity>> {
+        // foca searches its whole list for each update, and most entries of a whole list change nothing.
+        let mut known = BTreeMap::new();
+        if entries.len() > self.settings.page_size() + 1 {
+            let members = self.swim.iter_membership_state();
+            known.extend(members.map(|member| (member.id().id, member)));
+        }
+        let members = entries.iter().map(|entry| &entry.member);
+        members
+            .filter(|member| known.get(&member.id().id) != Some(member))
+            // foca would list earlier generations of this node as dead members.
+            .filter(|member| member.id().id != self.settings.id || *member.id() == self.identity)
+            .map(|member| self.metadata.lock().downgrade_death(member.clone()))
+            .collect()
     }
 
     /// Adds members that are dead already, for which foca sends no notification.
@@ -385,6 +430,16 @@ impl Driver {
         self.send_request(request, with.addr, kind, purpose);
     }
 
+    /// Starts an exchange of the full state with a member. In a large pool, the two only tell each other about themselves.
+    pub(super) fn start_sync(&mut self, id: Uuid, addr: SocketAddr, purpose: ExchangePurpose) {
+        let (kind, request) = if self.is_large() {
+            (FrameKind::Fetch, self.mutual_state(id))
+        } else {
+            (FrameKind::Sync, self.full_state(Some(id)))
+        };
+        self.send_request(request, addr, kind, purpose);
+    }
+
     /// Sends a request to a member.
     pub(super) fn send_request(
         &mut self,
@@ -410,7 +465,7 @@ impl Driver {
         if self.phase == Phase::Left {
             return;
         }
-        let (failure, digest) = match result {
+        let result = match result {
             Ok(answer) if matches!(purpose, ExchangePurpose::Confront) => {
                 // The conflict is recorded, and nothing else is wanted.
                 if self.check_cluster(FrameKind::Join, &answer).is_err() {
@@ -436,144 +491,69 @@ impl Driver {
                         tracing::debug!(target: "serf", "refused the answer to an exchange: {reason}");
                     }
                 }
-                (None, answer.digest)
+                Ok(answer)
             }
             Err(e) => {
                 tracing::debug!(target: "serf", "exchange failed: purpose={purpose:?} error={e}");
-                (Some(e), None)
+                Err(e)
             }
         };
-        match purpose {
-            ExchangePurpose::Routine | ExchangePurpose::Confront => {}
-            ExchangePurpose::Compare { with } if failure.is_none() => self.compared(&with, digest),
-            ExchangePurpose::Compare { .. } => {}
-            ExchangePurpose::Reconnect(target) => {
-                if let Some(error) = &failure {
-                    self.reconnect_failed(target, error);
-                }
+        match (purpose, result) {
+            (ExchangePurpose::Routine | ExchangePurpose::Confront, _) => {}
+            (ExchangePurpose::Compare { with, sent }, Ok(answer)) => {
+                self.compared(with, sent, &answer);
             }
-            ExchangePurpose::Fetch { id, attempt } => self.fetched(id, attempt),
-            ExchangePurpose::SuspectCheck(check) => self.checked(check, failure.as_ref()),
-        }
-    }
-
-    pub(super) fn push_pull(&mut self) {
-        let factor = interval_factor(self.sized_for, SMALL_PUSH_PULL);
-        let interval = self.settings.push_pull_interval;
-        self.set_timer(interval.saturating_mul(factor), Due::PushPull);
-        if let Some(with) = self.random_member(None) {
-            self.compare(with);
+            (ExchangePurpose::Compare { .. }, Err(_)) if self.is_large() => self.compare_soon(),
+            (ExchangePurpose::Compare { .. }, Err(_)) => {}
+            (ExchangePurpose::Page { with, number }, result) => {
+                self.paged(with, number, result.as_ref().ok());
+            }
+            (ExchangePurpose::Reconnect(_), Ok(answer)) => self.reconnected(answer.hello.identity),
+            (ExchangePurpose::Reconnect(target), Err(e)) => self.reconnect_failed(target, &e),
+            (ExchangePurpose::Fetch { id, attempt }, result) => {
+                if result.is_ok_and(|answer| answer.paging == Some(Paging::Partial)) {
+                    self.complete_list();
+                }
+                self.fetched(id, attempt);
+            }
+            (ExchangePurpose::SuspectCheck(check), result) => {
+                self.checked(check, result.as_ref().err());
+            }
         }
     }
 
     /// Exchanges the full state with a random living member.
     pub(super) fn sync(&mut self) {
         if let Some(with) = self.random_member(None) {
-            self.start_exchange(&with, FrameKind::Sync, ExchangePurpose::Routine);
+            self.start_sync(with.id, with.addr, ExchangePurpose::Routine);
+        }
+        if self.is_large() {
+            self.compare_soon();
         }
     }
 
     /// A random living member other than `except`. `None` after this node has left.
-    fn random_member(&self, except: Option<Uuid>) -> Option<Identity> {
-        if self.phase == Phase::Left {
-            return None;
-        }
-        let others = self.live_members().filter(|other| Some(other.id) != except);
-        let others: Vec<_> = others.collect();
-        let index = self.random_index(others.len())?;
-        Some(others[index].clone())
+    pub(super) fn random_member(&self, except: Option<Uuid>) -> Option<Identity> {
+        let mut others = self.shuffled_members();
+        others.find(|other| Some(other.id) != except).cloned()
     }
 
-    /// Removes members that have been down for too long.
-    pub(super) fn reap(&mut self) {
-        self.set_timer(self.reap_interval(), Due::Reap);
-        let limit = self.settings.reconnect_timeout;
-        for who in self.view.expired(limit, self.now()) {
-            self.view.forget(who.id);
-            self.touched.insert(who.id);
-        }
-        let view = &self.view;
-        self.metadata
-            .lock()
-            .prune(limit.saturating_mul(DEAD_RETENTION_MULT), |id| {
-                view.swim_state(id).is_some()
-            });
+    /// The other living members, beginning at a random one of foca's shuffled list. None after this node has left.
+    pub(super) fn shuffled_members(&self) -> impl Iterator<Item = &Identity> {
+        self.shuffled_states().map(Member::id)
     }
 
-    fn record_is_missing(&self, id: Uuid) -> bool {
-        self.view
-            .swim_state(id)
-            .is_some_and(|(who, up)| up && self.metadata.lock().wants_record(who))
+    fn shuffled_states(&self) -> impl Iterator<Item = &Member<Identity>> {
+        let all = || self.swim.iter_membership_state();
+        let first = self.random_index(all().len()).unwrap_or(0);
+        let members = all().skip(first).chain(all().take(first));
+        let living = members.filter(|member| member.state() != State::Down);
+        living.filter(|one| self.phase != Phase::Left && self.is_other_active(one.id().id))
     }
 
-    /// Schedules the fetch of a missing record. Usually it arrives by gossip before that.
-    pub(super) fn fetch_soon(&mut self, id: Uuid) {
-        if self.fetching.insert(id) {
-            let millis = u64::try_from(self.settings.gossip_interval.as_millis()).unwrap_or(200);
-            let after = Duration::from_millis(millis / 4 + self.env.random.below(millis / 2 + 1));
-            self.set_timer(after, Due::Fetch { id, attempt: 0 });
-        }
-    }
-
-    /// Fetches a record from its member, and at every second attempt from another member.
-    pub(super) fn fetch(&mut self, id: Uuid, attempt: u32) {
-        if !self.record_is_missing(id) || self.phase == Phase::Left {
-            self.fetching.remove(&id);
-            return;
-        }
-        if attempt % 2 == 1 && self.fetching_all {
-            // One response brings all missing records. It is large in a pool of a thousand members, so only one is
-            // requested at a time.
-            self.set_timer(self.fetch_pause(attempt), Due::Fetch { id, attempt });
-            return;
-        }
-        let purpose = ExchangePurpose::Fetch { id, attempt };
-        if attempt % 2 == 1
-            && let Some(who) = self.random_member(Some(id))
-        {
-            self.fetching_all = true;
-            self.send_request(
-                self.digest_request(who.id),
-                who.addr,
-                FrameKind::Sync,
-                purpose,
-            );
-        } else if let Some((who, _)) = self.view.swim_state(id) {
-            let who = who.clone();
-            self.start_exchange(&who, FrameKind::Fetch, purpose);
-        }
-    }
-
-    /// Handles the end of a fetch.
-    fn fetched(&mut self, id: Uuid, attempt: u32) {
-        self.fetching.remove(&id);
-        if attempt % 2 == 1 {
-            self.fetching_all = false;
-        }
-        self.refresh();
-        if self.record_is_missing(id) {
-            self.fetching.insert(id);
-            let pause = self.fetch_pause(attempt);
-            let attempt = attempt.saturating_add(1);
-            self.set_timer(pause, Due::Fetch { id, attempt });
-        }
-    }
-
-    /// Time until the next attempt to fetch a record.
-    fn fetch_pause(&self, attempt: u32) -> Duration {
-        let base = self.settings.gossip_interval;
-        (base.saturating_mul(1 << attempt.min(10))).min(FETCH_PAUSE_MAX)
-    }
-
-    /// Living members other than this one.
-    pub(super) fn live_members(&self) -> impl Iterator<Item = &Identity> {
-        self.view
-            .alive()
-            .filter(|identity| identity.id != self.settings.id)
-            .filter(|identity| {
-                self.view
-                    .member(identity.id)
-                    .is_none_or(|member| is_active(member.status))
-            })
+    /// Whether a member that SWIM considers alive is another one than this node, and has not left.
+    pub(super) fn is_other_active(&self, id: Uuid) -> bool {
+        let listed = self.view.member(id);
+        id != self.settings.id && listed.is_none_or(|member| is_active(member.status))
     }
 }

@@ -1,5 +1,6 @@
 //! Leaving the pool, forcing other members to leave, and the snapshot for the next start.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -10,7 +11,6 @@ use tokio::time::{Instant, timeout_at};
 use super::super::affiliation::cluster_of;
 use super::super::codec::{FrameKind, Item};
 use super::super::events::is_active;
-use super::super::identity::Identity;
 use super::super::record::Intent;
 use super::super::snapshot::Snapshot;
 use super::super::swim::Due;
@@ -79,21 +79,13 @@ impl Driver {
     /// Sends this node's entry to a few members over TCP. The future ends when they have confirmed it, or after
     /// `limit`.
     fn notify_members(&mut self, limit: Duration) -> impl Future<Output = ()> + Send + 'static {
-        let mut others: Vec<Identity> = self.live_members().cloned().collect();
-        let mut chosen = Vec::new();
-        while chosen.len() < NOTIFIED_MEMBERS
-            && let Some(index) = self.random_index(others.len())
-        {
-            chosen.push(others.swap_remove(index));
-        }
-        let mut receipts: FuturesUnordered<_> = chosen
-            .into_iter()
+        let mut receipts: FuturesUnordered<_> = (self.shuffled_members().take(NOTIFIED_MEMBERS))
             .map(|member| {
                 let (env, shared) = (self.env.clone(), std::sync::Arc::clone(&self.shared));
-                let request = self.request(FrameKind::Push, Some(member.id));
+                let (request, addr) = (self.request(FrameKind::Push, Some(member.id)), member.addr);
                 async move {
                     let kind = FrameKind::Push;
-                    sync::exchange(&env, &shared, member.addr, kind, &request).await
+                    sync::exchange(&env, &shared, addr, kind, &request).await
                 }
             })
             .collect();
@@ -156,13 +148,7 @@ impl Driver {
 
     /// The current snapshot.
     pub(super) fn snapshot(&mut self) -> Snapshot {
-        let now = self.env.clock.unix_ms();
-        let alive: Vec<_> = self.live_members().map(|identity| identity.id).collect();
-        for id in alive {
-            if let Some(member) = self.known_members.get_mut(&id) {
-                member.seen = now;
-            }
-        }
+        self.update_known_members();
         let mut snapshot = Snapshot::new();
         snapshot.generation = self.identity.generation;
         snapshot.left = self.phase >= Phase::Departing;
@@ -174,5 +160,25 @@ impl Driver {
         snapshot.members = self.known_members.clone();
         snapshot.servers = self.known_servers.clone();
         snapshot
+    }
+
+    /// Remembers the living members. Of a large pool, those are the ones whose node ids follow this node's: so all
+    /// members find each other if they restart together.
+    fn update_known_members(&mut self) {
+        let (own, most) = (self.settings.id, self.settings.large_pool);
+        let now = self.env.clock.unix_ms();
+        let next = self.view.alive_after(own).take(most);
+        for id in Vec::from_iter(next.map(|who| who.id)) {
+            self.remember_member(id, now);
+        }
+        let mut ids = Vec::from_iter(self.known_members.keys().copied());
+        ids.sort_by_key(|id| {
+            let is_alive = matches!(self.view.swim_state(*id), Some((_, true)));
+            let distance = id.as_u128().wrapping_sub(own.as_u128());
+            (!is_alive, Reverse(self.known_members[id].seen), distance)
+        });
+        for id in ids.into_iter().skip(most) {
+            self.known_members.remove(&id);
+        }
     }
 }

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use uuid::Uuid;
+
 use super::super::Event;
-use super::super::events::is_active;
+use super::super::affiliation::is_server;
 use super::super::snapshot::KnownMember;
 use super::Driver;
 
@@ -13,28 +15,34 @@ impl Driver {
     /// Publishes `events` and the member list after them.
     pub(super) fn publish(&mut self, events: Vec<Event>) {
         let seen = self.env.clock.unix_ms();
+        let mut is_remembered = false;
         for event in &events {
             self.remember_server(event, seen);
+            let member = event.member();
+            let is_meant = self.known_members.len() < self.settings.large_pool
+                || self.known_members.contains_key(&member.id);
+            is_remembered |= is_meant || member.id == self.settings.id || is_server(&member.tags);
             match event {
-                Event::Joined(member) | Event::Updated(member) | Event::Leaving(member) => {
-                    if member.id != self.settings.id && is_active(member.status) {
-                        let known = KnownMember {
-                            name: member.name.clone(),
-                            addr: member.addr,
-                            seen,
-                        };
-                        self.known_members.insert(member.id, known);
-                    }
+                Event::Joined(_) | Event::Updated(_) | Event::Leaving(_) if is_meant => {
+                    self.remember_member(member.id, seen);
                 }
-                Event::Left(member) | Event::Reaped(member) => {
-                    self.known_members.remove(&member.id);
-                }
-                Event::Failed(_) => {}
+                Event::Left(_) | Event::Reaped(_) => drop(self.known_members.remove(&member.id)),
+                _ => {}
             }
         }
-        let local = self.view.member(self.settings.id).cloned();
-        self.shared.publish(local, events);
-        self.schedule_snapshot();
+        self.shared
+            .publish(self.view.list(), self.settings.id, events);
+        if is_remembered {
+            self.schedule_snapshot();
+        }
+    }
+
+    /// Remembers a listed member for the next start, if it is another one and alive.
+    pub(super) fn remember_member(&mut self, id: Uuid, seen: u64) {
+        if let Some(member) = self.view.member(id).filter(|_| self.is_other_active(id)) {
+            let (name, addr) = (member.name.clone(), member.addr);
+            (self.known_members).insert(id, KnownMember { name, addr, seen });
+        }
     }
 
     fn remember_server(&mut self, event: &Event, unix_ms: u64) {

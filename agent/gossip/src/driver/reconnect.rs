@@ -12,6 +12,7 @@ use super::super::affiliation::{CLUSTER, is_server};
 use super::super::codec::FrameKind;
 use super::super::events::is_active;
 use super::super::holder::says_gone;
+use super::super::identity::Identity;
 use super::super::swim::Due;
 use super::super::{JoinError, Status};
 use super::{Driver, ExchangePurpose, Phase};
@@ -20,6 +21,8 @@ use super::{Driver, ExchangePurpose, Phase};
 const RECONNECT_MULT: u32 = 10;
 /// Most missing servers that are contacted in one attempt.
 const SERVERS_MAX: usize = 3;
+/// How many members of a large pool try each missing one in an interval. All of them would overwhelm it when it returns.
+const LARGE_ATTEMPTS: usize = 32;
 
 /// A node to contact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,31 +44,56 @@ impl Driver {
             return;
         }
         let mut targets = self.draw(self.missing_servers(), SERVERS_MAX);
-        let members = self.view.members().into_iter();
-        let failed = members
-            .filter(|member| member.status == Status::Failed)
-            .map(|member| Target {
+        if !is_server(&self.settings.tags) && !self.takes_turn(targets.len()) {
+            targets.clear();
+        }
+        let list = self.view.list();
+        if self.takes_turn(list.count(Status::Failed)) {
+            let failed = list.iter().filter(|member| member.status == Status::Failed);
+            let failed = failed.map(|member| Target {
                 id: member.id,
                 addr: member.addr,
             });
-        let failed = failed.filter(|one| !targets.contains(one)).collect();
-        targets.extend(self.draw(failed, 1));
+            let failed = failed.filter(|one| !targets.contains(one)).collect();
+            targets.extend(self.draw(failed, 1));
+        }
+        targets.retain(|target| self.settings.allows(target.addr));
         for target in targets {
-            self.exchange_at(target, FrameKind::Sync, ExchangePurpose::Reconnect(target));
+            self.start_sync(target.id, target.addr, ExchangePurpose::Reconnect(target));
+        }
+    }
+
+    /// Whether this node tries one of so many missing members now.
+    fn takes_turn(&self, missing: usize) -> bool {
+        let living = self.sized_for.members;
+        let is_drawn = || self.random_index(living) < Some(LARGE_ATTEMPTS * missing);
+        missing > 0 && (living <= self.settings.large_pool || is_drawn())
+    }
+
+    /// Handles a successful attempt. The member may be on the other side of a partition, with a state of its own.
+    pub(super) fn reconnected(&mut self, who: Identity) {
+        if self.is_large() && !self.is_server(who.id) {
+            self.compare(who);
         }
     }
 
     /// Handles a failed attempt. A node that runs and refuses is asked to join, so that both sides report the reason.
     pub(super) fn reconnect_failed(&mut self, target: Target, error: &JoinError) {
         if matches!(error, JoinError::Refused { reason, .. } if !says_gone(reason)) {
-            self.exchange_at(target, FrameKind::Join, ExchangePurpose::Confront);
+            let request = self.request(FrameKind::Join, Some(target.id));
+            self.send_request(
+                request,
+                target.addr,
+                FrameKind::Join,
+                ExchangePurpose::Confront,
+            );
         }
     }
 
     /// Whether a server with Raft data is alive.
     pub(super) fn has_living_server(&self) -> bool {
-        let mut members = self.view.alive().filter_map(|who| self.view.member(who.id));
-        members.any(|member| is_active(member.status) && member.tags.contains_key(CLUSTER))
+        let mut servers = self.view.list().servers().iter();
+        servers.any(|member| is_active(member.status) && member.tags.contains_key(CLUSTER))
     }
 
     /// The remembered servers that are not alive. A client that has a server leaves the search to that one.
@@ -92,12 +120,5 @@ impl Driver {
     fn draw(&self, mut targets: Vec<Target>, count: usize) -> Vec<Target> {
         let next = || Some(targets.swap_remove(self.random_index(targets.len())?));
         std::iter::from_fn(next).take(count).collect()
-    }
-
-    fn exchange_at(&mut self, target: Target, kind: FrameKind, purpose: ExchangePurpose) {
-        if self.settings.allows(target.addr) {
-            let request = self.request(kind, Some(target.id));
-            self.send_request(request, target.addr, kind, purpose);
-        }
     }
 }

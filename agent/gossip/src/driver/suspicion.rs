@@ -4,7 +4,6 @@
 //! is contacted over TCP before its suspicion expires, and a death that another member reports is checked in the same
 //! way.
 
-use std::collections::BTreeMap;
 use std::io;
 
 use foca::{Incarnation, State};
@@ -24,6 +23,10 @@ const REFUSALS: u32 = 2;
 /// Most dead members that are contacted at once because another member knows them as alive. The others are tried with
 /// the failed members.
 const REVIVED_MAX: usize = 8;
+/// Checks of reported deaths that run at the same time: one for so many open files of the process, within this range. A
+/// lost rack must not use up its descriptors.
+const DESCRIPTORS_PER_CHECK: u64 = 32;
+const CHECKS_MAX: (u64, u64) = (16, 512);
 
 impl Driver {
     /// Starts to check a suspect, unless a check is running.
@@ -37,22 +40,39 @@ impl Driver {
     pub(super) fn check_reported_deaths(&mut self) {
         let reported_deaths = self.metadata.lock().take_reported_deaths();
         for (who, incarnation) in reported_deaths {
-            if self.checking.contains(&who.id) || !self.is_suspect(&who, incarnation) {
-                continue;
+            if self.is_server(who.id) {
+                self.check_reported_death(who, incarnation);
+            } else if !self.checking.contains(&who.id) {
+                self.unchecked.insert(who.id, (who, incarnation));
             }
-            let check = SuspectCheck {
-                who,
-                incarnation,
-                token: self.token,
-                reported_by_other: true,
-                refusals: 0,
-            };
-            let after = self
-                .health
-                .extend(self.settings.probe_interval * REPORTED_DEATH_MULT);
-            self.set_timer(after, Due::Swim(check.verdict()));
-            self.suspect(check);
         }
+        if self.unchecked.is_empty() {
+            return;
+        }
+        let checks_max = self.env.net.descriptors().limit() / DESCRIPTORS_PER_CHECK;
+        while (self.checking.len() as u64) < checks_max.clamp(CHECKS_MAX.0, CHECKS_MAX.1)
+            && let Some((_, (who, incarnation))) = self.unchecked.pop_first()
+        {
+            self.check_reported_death(who, incarnation);
+        }
+    }
+
+    fn check_reported_death(&mut self, who: Identity, incarnation: Incarnation) {
+        if self.checking.contains(&who.id) || !self.is_suspect(&who, incarnation) {
+            return;
+        }
+        let check = SuspectCheck {
+            who,
+            incarnation,
+            token: self.token,
+            reported_by_other: true,
+            refusals: 0,
+        };
+        let after = self
+            .health
+            .extend(self.settings.probe_interval * REPORTED_DEATH_MULT);
+        self.set_timer(after, Due::Swim(check.verdict()));
+        self.suspect(check);
     }
 
     /// Contacts a suspect and tells it that it is suspected, so that it can refute.
@@ -61,14 +81,8 @@ impl Driver {
             self.checking.remove(&check.who.id);
             return;
         }
-        let suspicion = self
-            .swim
-            .iter_membership_state()
-            .find(|member| *member.id() == check.who)
-            .map(|member| self.entry(member.clone()));
-        let entries = std::iter::once(self.own_entry()).chain(suspicion).collect();
         let who = check.who.clone();
-        let request = self.exchange_with(Some(who.id), entries);
+        let request = self.mutual_state(who.id);
         self.send_request(
             request,
             who.addr,
@@ -121,21 +135,22 @@ impl Driver {
     /// Contacts members that are dead here but alive for another member, so that they start a new generation.
     pub(super) fn revive(&mut self, entries: &[Entry]) {
         // foca remembers a death for longer than the member list does.
-        let dead: BTreeMap<_, _> = (self.swim.iter_membership_state())
-            .filter(|member| member.state() == State::Down)
-            .map(|member| (member.id().id, member.id()))
-            .collect();
+        let is_dead = |who: &Identity| {
+            let mut members = self.swim.iter_membership_state();
+            !matches!(self.view.swim_state(who.id), Some((_, true)))
+                && members.any(|member| member.state() == State::Down && member.id() == who)
+        };
         let living: Vec<Identity> = entries
             .iter()
             .filter(|entry| entry.member.state() == State::Alive)
             .map(|entry| entry.member.id())
-            .filter(|who| who.id != self.settings.id && dead.get(&who.id) == Some(who))
+            .filter(|who| who.id != self.settings.id && is_dead(who))
             .filter(|who| self.metadata.lock().intent_for(who).is_none())
             .take(REVIVED_MAX)
             .cloned()
             .collect();
         for who in living {
-            self.start_exchange(&who, FrameKind::Sync, ExchangePurpose::Routine);
+            self.start_sync(who.id, who.addr, ExchangePurpose::Routine);
         }
     }
 }

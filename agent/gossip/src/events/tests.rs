@@ -7,12 +7,12 @@ use super::*;
 const NOW: Duration = Duration::from_secs(1000);
 
 fn identity(id: u128, name: &str, generation: u64) -> Identity {
-    Identity {
-        id: Uuid::from_u128(id),
-        name: name.into(),
-        addr: format!("127.0.0.{id}:8301").parse().unwrap(),
+    Identity::new(
+        Uuid::from_u128(id),
+        name,
+        format!("127.0.0.{id}:8301").parse().unwrap(),
         generation,
-    }
+    )
 }
 
 fn record(generation: u64, version: u64) -> Record {
@@ -28,7 +28,7 @@ struct Fixture {
     view: MemberView,
     metadata: MemberMetadata,
     /// The member list as rebuilt from the events alone.
-    rebuilt: Vec<Arc<Member>>,
+    rebuilt: BTreeMap<Uuid, Arc<Member>>,
 }
 
 impl Fixture {
@@ -36,16 +36,20 @@ impl Fixture {
         Self {
             view: MemberView::new(),
             metadata: MemberMetadata::new(Uuid::from_u128(99)),
-            rebuilt: Vec::new(),
+            rebuilt: BTreeMap::new(),
         }
     }
 
     fn refresh(&mut self, who: &Identity) -> Vec<String> {
         let events = self.view.refresh(who.id, &self.metadata);
         for event in &events {
-            apply(event, &mut self.rebuilt);
+            match event {
+                Event::Reaped(member) => self.rebuilt.remove(&member.id),
+                _ => (self.rebuilt).insert(event.member().id, event.member().clone()),
+            };
         }
-        assert_eq!(self.rebuilt, self.view.members());
+        let rebuilt = MemberList::from_iter(self.rebuilt.values().cloned());
+        assert_eq!(rebuilt.to_vec(), self.view.list().to_vec());
         events
             .iter()
             .map(|event| {
@@ -141,10 +145,12 @@ fn restarted_member_is_listed_once_its_new_record_is_known() {
 #[test]
 fn unnoticed_restart_is_an_update() {
     let old = identity(2, "B", 1);
-    let new = Identity {
-        addr: "127.0.0.77:8301".parse().unwrap(),
-        ..identity(2, "B", 2)
-    };
+    let new = Identity::new(
+        Uuid::from_u128(2),
+        "B",
+        "127.0.0.77:8301".parse().unwrap(),
+        2,
+    );
     let mut fixture = Fixture::with_member(&old);
     fixture.view.renamed(&new);
     assert!(fixture.refresh(&new).is_empty());
@@ -164,7 +170,7 @@ fn name_belongs_to_its_first_holder_until_that_fails() {
         "the other member has the name now"
     );
     assert_eq!(fixture.view.by_name("B").unwrap().id, second.id);
-    assert_eq!(fixture.view.members().len(), 1);
+    assert_eq!(fixture.view.list().len(), 1);
 }
 
 #[test]
@@ -197,8 +203,11 @@ fn names_collide_only_if_both_members_are_alive_at_different_addresses() {
     let (a, b) = (identity(1, "A", 1), identity(2, "B", 1));
     let newcomer = identity(3, "C", 1);
     let other_b = identity(4, "b", 1);
-    let ours = [&a, &b];
-    let check = |theirs: &[Entry]| collision(&ours, &newcomer, theirs);
+    let mut fixture = Fixture::with_member(&a);
+    fixture.learn_record(&b, 0);
+    fixture.up(&b);
+    let ours = |name: &str| fixture.view.living_named(name);
+    let check = |theirs: &[Entry]| collision(ours, &newcomer, theirs);
     assert_eq!(check(&[entry(&newcomer, State::Alive)]), None);
     let reason = check(&[entry(&other_b, State::Suspect)]).unwrap();
     assert!(reason.contains(&b.id.to_string()) && reason.contains("127.0.0.2:8301"));
@@ -209,9 +218,6 @@ fn names_collide_only_if_both_members_are_alive_at_different_addresses() {
         ..entry(&other_b, State::Alive)
     };
     assert_eq!(check(&[left]), None);
-    let replacement = Identity {
-        addr: b.addr,
-        ..identity(5, "B", 1)
-    };
-    assert_eq!(collision(&ours, &replacement, &[]), None);
+    let replacement = Identity::new(Uuid::from_u128(5), "B", b.addr, 1);
+    assert_eq!(collision(ours, &replacement, &[]), None);
 }

@@ -12,18 +12,19 @@ async fn request_state(peer: &Peer, digest: Option<Digest>) -> Exchange {
     let request = Exchange {
         hello: Hello {
             instance: 4711,
-            identity: Identity {
-                id: Uuid::from_u128(4711),
-                name: "stranger".into(),
-                addr: "127.0.0.1:1".parse().unwrap(),
-                generation: 1,
-            },
+            identity: Identity::new(
+                Uuid::from_u128(4711),
+                "stranger",
+                "127.0.0.1:1".parse().unwrap(),
+                1,
+            ),
             to: None,
             datacenter: peer.settings.pool.clone(),
         },
         entries: Vec::new(),
         event_clock: 0,
         summary: None,
+        paging: None,
         events: Vec::new(),
         digest,
     };

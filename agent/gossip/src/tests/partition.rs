@@ -128,7 +128,7 @@ pub(super) async fn faulty_pool(
     (peers, faults)
 }
 
-async fn wait_until_all_alive(peers: &[Peer]) {
+pub(super) async fn wait_until_all_alive(peers: &[Peer]) {
     for peer in peers {
         for other in peers {
             peer.wait_for_status(other, Status::Alive).await;

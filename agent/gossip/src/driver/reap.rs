@@ -1,0 +1,91 @@
+//! Forgets dead members: after `reconnect_timeout`, or sooner if replaced machines would fill the list.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use foca::{State, Timer};
+use uuid::Uuid;
+
+use super::super::identity::Identity;
+use super::super::swim::Due;
+use super::{Driver, log_failure};
+
+/// Fraction of `reconnect_timeout` between two searches for expired members.
+const REAP_SHARE: u32 = 10;
+/// Shortest and longest time between these searches.
+const REAP_INTERVAL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(30));
+/// Multiplied by `reconnect_timeout`: how long a death is remembered. Longer than the member is listed, so that no other
+/// node revives it.
+const DEAD_RETENTION_MULT: u32 = 2;
+/// Multiplied by the interval of comparisons: how long a dead member is kept in any case, so that all learn of its death.
+const DEAD_TIME_MIN_MULT: u32 = 10;
+
+/// What decides when dead members are forgotten.
+#[derive(Default)]
+pub(super) struct Retention {
+    /// Most members that were alive at one time.
+    pub(super) living_max: usize,
+    /// Since when SWIM remembers each dead member that is not in the member list.
+    unlisted: BTreeMap<Uuid, Duration>,
+}
+
+impl Driver {
+    pub(super) fn reap_interval(&self) -> Duration {
+        (self.settings.reconnect_timeout / REAP_SHARE).clamp(REAP_INTERVAL.0, REAP_INTERVAL.1)
+    }
+
+    /// Whether the list has no room for further dead members.
+    pub(super) fn is_full(&self) -> bool {
+        self.swim.iter_membership_state().len() >= self.capacity()
+    }
+
+    /// How many members are remembered. An outage does not reach that, however many die: only replacements do.
+    fn capacity(&self) -> usize {
+        let living = self.retention.living_max;
+        living + (living / 4).max(self.settings.spare_entries())
+    }
+
+    /// Removes members that have been down for too long.
+    pub(super) fn reap(&mut self) {
+        self.set_timer(self.reap_interval(), Due::Reap);
+        let (limit, now) = (self.settings.reconnect_timeout, self.now());
+        for who in self.view.expired(limit, now) {
+            self.view.forget(who.id);
+            self.touched.insert(who.id);
+        }
+        let dead = self.swim.iter_membership_state();
+        let dead = dead.filter(|member| member.state() == State::Down);
+        let mut dead: Vec<(Duration, Identity)> = dead
+            .map(|member| (self.view.down_for(member.id().id, now), member.id().clone()))
+            .collect();
+        dead.sort_by_key(|(down_for, who)| (Reverse(*down_for), who.id));
+        let known = self.swim.iter_membership_state().len();
+        let surplus = known.saturating_sub(self.capacity());
+        let time_min = self.settings.push_pull_interval * DEAD_TIME_MIN_MULT;
+        let before = std::mem::take(&mut self.retention.unlisted);
+        for (position, (down_for, who)) in dead.into_iter().enumerate() {
+            if position < surplus && down_for >= time_min {
+                self.view.forget(who.id);
+                self.metadata.lock().forget(who.id);
+                self.touched.insert(who.id);
+            } else if self.view.swim_state(who.id).is_some() {
+                continue;
+            } else {
+                let since = before.get(&who.id).copied().unwrap_or(now);
+                if now - since < limit.saturating_mul(DEAD_RETENTION_MULT - 1) {
+                    self.retention.unlisted.insert(who.id, since);
+                    continue;
+                }
+            }
+            let removed = (self.swim).handle_timer(Timer::RemoveDown(who), &mut self.outbox);
+            log_failure("removal", removed);
+        }
+        let view = &self.view;
+        self.metadata
+            .lock()
+            .prune(limit.saturating_mul(DEAD_RETENTION_MULT), |id| {
+                view.swim_state(id).is_some()
+            });
+    }
+}

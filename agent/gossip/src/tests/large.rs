@@ -1,0 +1,128 @@
+//! Pools that count as large from three members on: samples, pages, and the limits of what is remembered.
+
+use foca::State;
+
+use super::partition::{faulty_pool, wait_until_all_alive};
+use super::*;
+use crate::codec::{Entry, Exchange};
+use crate::identity::Identity;
+use crate::pages::Paging;
+use crate::record::Record;
+
+/// More than one page.
+const NAMES: [&str; 10] = ["A", "B", "C", "D", "E", "F", "G", "H", "I", "J"];
+
+/// With samples of 1 member, pages of 8, and 32 spare entries. Only A is a server.
+fn large(settings: &mut Settings) {
+    settings.large_pool = 2;
+    settings.push_pull_interval = Duration::from_millis(120);
+    if settings.name != "A" {
+        settings.tags = Tags::from([("role", "node")]);
+    }
+}
+
+fn entry(number: u128, state: State) -> Entry {
+    let identity = Identity::new(
+        Uuid::from_u128(number),
+        &format!("other-{number}"),
+        ([127, 0, 0, 1], 1).into(),
+        1,
+    );
+    Entry {
+        record: Some(Record {
+            generation: 1,
+            version: 0,
+            tags: Tags::new(),
+        }),
+        ..Entry::of(foca::Member::new(identity, 0, state))
+    }
+}
+
+/// Sends `peer` a request with these entries, from a node that is not a member.
+async fn request(
+    peer: &Peer,
+    kind: FrameKind,
+    entries: Vec<Entry>,
+    paging: Option<Paging>,
+) -> Exchange {
+    let sender = entry(4711, State::Alive).member.id().clone();
+    let mut request = Exchange::new(1, sender, None, &peer.settings.pool);
+    request.entries = entries;
+    let request = paging.into_iter().fold(request, Exchange::with_paging);
+    let (env, address) = (Env::real(), peer.settings.advertise);
+    let answer = sync::exchange(&env, &peer.gossip.shared, address, kind, &request).await;
+    answer.expect("an answer")
+}
+
+#[tokio::test]
+async fn a_join_brings_a_sample_unless_the_other_side_cannot_fetch_the_rest() {
+    let (peers, _) = faulty_pool(&NAMES, large).await;
+    let new = request(&peers[1], FrameKind::Join, Vec::new(), Some(Paging::Offer)).await;
+    let names = Vec::from_iter(new.entries.iter().map(|one| &*one.member.id().name));
+    assert!(names.len() <= 3 && names.contains(&"A"), "{names:?}");
+    assert_eq!(new.paging, Some(Paging::Partial));
+    let old = request(&peers[1], FrameKind::Join, Vec::new(), None).await;
+    assert_eq!((old.entries.len(), old.paging), (NAMES.len(), None));
+}
+
+#[tokio::test]
+async fn a_new_member_fetches_the_whole_list_without_the_periodic_comparison() {
+    let seed = Peer::with("A", large).await;
+    // Nothing gossips about dead members that arrive in such numbers.
+    let dead = (1..=20).map(|number| entry(number, State::Down)).collect();
+    request(&seed, FrameKind::Push, dead, None).await;
+    let new = Peer::with("B", |settings| {
+        large(settings);
+        settings.push_pull_interval = Duration::from_secs(24 * 60 * 60);
+    })
+    .await;
+    new.join(&seed).await.unwrap();
+    let knows_all = |me: &Peer| me.gossip.member_list().count(Status::Failed) == 20;
+    new.wait_until("it lists all", knows_all).await;
+}
+
+#[tokio::test]
+async fn both_sides_of_a_partition_merge_and_find_each_other_after_a_restart_of_all() {
+    let (peers, faults) = faulty_pool(&NAMES, large).await;
+    let cut_off = peers[6..].iter().map(|peer| peer.settings.advertise.ip());
+    faults.lock().unwrap().isolated.extend(cut_off);
+    peers[0].wait_for_status(&peers[9], Status::Failed).await;
+    peers[9].wait_for_status(&peers[0], Status::Failed).await;
+    faults.lock().unwrap().isolated.clear();
+    wait_until_all_alive(&peers).await;
+
+    let mut restarted = Vec::new();
+    for peer in &peers {
+        peer.gossip.shutdown().await;
+    }
+    for peer in &peers {
+        let stored = snapshot::peek(&Env::real(), &peer.settings.snapshot).unwrap();
+        assert_eq!(stored.members.len(), 2, "{}", peer.settings.name);
+        restarted.push(peer.restart(|_| {}).await);
+    }
+    for peer in &restarted {
+        assert!(peer.gossip.rejoin().await > 0);
+    }
+    wait_until_all_alive(&restarted).await;
+}
+
+#[tokio::test]
+async fn the_oldest_dead_members_make_room_and_are_not_learnt_again() {
+    let peer = Peer::with("A", large).await;
+    let dead = |number: u128| Entry {
+        down_for: Duration::from_secs(number as u64 + 60),
+        ..entry(number, State::Down)
+    };
+    request(&peer, FrameKind::Push, (1..=40).map(dead).collect(), None).await;
+    let listed = |me: &Peer| me.gossip.member_list().count(Status::Failed);
+    assert_eq!(listed(&peer), 40);
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(30)).await;
+    tokio::time::resume();
+    peer.wait_until("the surplus is gone", |me| listed(me) == 32)
+        .await;
+    request(&peer, FrameKind::Push, vec![dead(40)], None).await;
+    let list = peer.gossip.member_list();
+    let is_listed = [32, 33, 40].map(|number| list.get(Uuid::from_u128(number)).is_some());
+    assert_eq!(is_listed, [true, false, false]);
+}
