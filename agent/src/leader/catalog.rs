@@ -1,57 +1,22 @@
 //! Reconciles the catalog with gossip: decides which row to write next. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod queue;
+
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::config::Config;
-use agent_gossip::{Member, Status};
+use agent_gossip::{Member, MemberList, Status};
 use agent_state::{
     Answer, Check, CheckStatus, Command, Deregister, Node, Query, Register, SERF_HEALTH, Service,
     Store,
 };
+pub use queue::Queue;
 
 /// Id and name of the service whose instances are the servers.
 const CONSUL: &str = "consul";
-
-/// How long a new leader waits for nodes that gossip has not found yet. Members contact one failed server every 10
-/// seconds.
-const RETURN_TIME: Duration = Duration::from_secs(30);
-
-/// Nodes that may still be found by gossip, which knows few members after a restart of all servers. Without a wait,
-/// the sessions of nodes that are alive would end, and their services would be gone until they return.
-pub struct Returning {
-    until: Instant,
-    /// Names of all members since this server became the leader, in lower case.
-    seen: BTreeSet<String>,
-}
-
-impl Returning {
-    /// For a server that became the leader at `now`.
-    pub fn new(now: Instant) -> Self {
-        Self {
-            until: now + RETURN_TIME,
-            seen: BTreeSet::new(),
-        }
-    }
-
-    /// Records the current members.
-    pub fn update(&mut self, members: &[Arc<Member>], now: Instant) {
-        if now < self.until {
-            self.seen
-                .extend(members.iter().map(|member| member.name.to_lowercase()));
-        }
-    }
-
-    /// Whether a node may be alive although it is not a member.
-    pub fn contains(&self, name: &str, now: Instant) -> bool {
-        now < self.until && !self.seen.contains(name)
-    }
-}
 
 /// A change of one node in the catalog.
 #[derive(Debug, Clone, PartialEq)]
@@ -74,60 +39,37 @@ impl NodeChange {
     }
 }
 
-/// Decides the next change that makes the catalog match gossip; `None` if they match. Nodes for which `is_paused`
-/// returns true are left out.
+/// Decides the next change that makes a node of the catalog match gossip; `None` if it does. `name` is in lower case.
 ///
 /// Nodes without a [`SERF_HEALTH`] check were registered by API clients and are not changed, unless a member has their
 /// name.
-pub fn next_change(
-    members: &[Arc<Member>],
+fn change_of(
+    name: &str,
+    members: &MemberList,
     datacenter: &str,
     store: &Store,
-    is_paused: impl Fn(&str) -> bool,
 ) -> Option<NodeChange> {
-    let of_member = |(name, member): (&String, &&Member)| match member.status {
+    if members.named(name).next().is_none() {
+        let node = name.to_owned();
+        return match store.query(&Query::Node { node }) {
+            Answer::Node(Some(row)) if is_gossip_node(store, name) => {
+                Some(deregister(&row.node, "reaped"))
+            }
+            _ => None,
+        };
+    }
+    // Each name needs a single holder, or two dead members would replace each other in the catalog for ever.
+    let named = members.named(name);
+    let named = named.filter(|member| member.tags.get("dc") == Some(datacenter));
+    let is_alive = |member: &Member| matches!(member.status, Status::Alive | Status::Leaving);
+    let member = named.min_by_key(|member| (!is_alive(member), member.id))?;
+    match member.status {
         Status::Alive | Status::Leaving => {
             register(member, datacenter, store, CheckStatus::Passing)
         }
         Status::Failed => register(member, datacenter, store, CheckStatus::Critical),
         Status::Left => is_gossip_node(store, name).then(|| deregister(&member.name, "left")),
-    };
-    name_holders(members, datacenter)
-        .iter()
-        .filter(|(name, _)| !is_paused(name))
-        .find_map(of_member)
-        .or_else(|| {
-            let known: BTreeSet<String> = members.iter().map(|m| m.name.to_lowercase()).collect();
-            let mut nodes = store.gossip_nodes();
-            let node = nodes
-                .find(|name| !known.contains(*name) && !is_paused(name))?
-                .to_owned();
-            match store.query(&Query::Node { node }) {
-                Answer::Node(Some(row)) => Some(deregister(&row.node, "reaped")),
-                _ => None,
-            }
-        })
-}
-
-/// The member that each node name of the datacenter belongs to, by name in lower case: one that is alive, if there is one.
-///
-/// Each name needs a single holder, or two dead members would replace each other in the catalog for ever.
-fn name_holders<'a>(members: &'a [Arc<Member>], datacenter: &str) -> BTreeMap<String, &'a Member> {
-    let rank = |member: &Member| {
-        let is_alive = matches!(member.status, Status::Alive | Status::Leaving);
-        (!is_alive, member.id)
-    };
-    let mut holders: BTreeMap<String, &Member> = BTreeMap::new();
-    for member in members {
-        if member.tags.get("dc") != Some(datacenter) {
-            continue;
-        }
-        let holder = holders.entry(member.name.to_lowercase()).or_insert(member);
-        if rank(member) < rank(holder) {
-            *holder = member;
-        }
     }
-    holders
 }
 
 fn deregister(name: &str, reason: &str) -> NodeChange {

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::future::join_all;
+use tokio::sync::broadcast::{self, error::TryRecvError};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -21,7 +23,7 @@ use super::session_timers::SessionTimers;
 use super::timings::{Timings, Work};
 use crate::config::Connect;
 use agent_env::Env;
-use agent_gossip::{self, Gossip, Member};
+use agent_gossip::{self, Event, Gossip, Member};
 use agent_raft::SharedStore;
 use agent_raft::{self, Consensus, RaftId, Status};
 use agent_state::{Autopilot, Command, ConfigEntry, Outcome, Stamped};
@@ -157,12 +159,17 @@ struct LeadershipState {
     token_expiry_at: Instant,
     /// Memory of [`AclDuty::initial_token`].
     first_token: Option<u64>,
-    /// Nodes that gossip may still find.
-    returning: catalog::Returning,
+    /// Nodes that are to be compared with gossip.
+    nodes: catalog::Queue,
+    /// Changes of members that are not in `nodes` yet.
+    events: broadcast::Receiver<Event>,
 }
 
 impl LeadershipState {
-    fn new(timers: Arc<SessionTimers>, coordinates: Arc<PendingCoordinates>) -> Self {
+    fn new(duties: &Duties) -> Self {
+        let (timers, coordinates) = (duties.timers.clone(), duties.coordinates.clone());
+        // Before the list is read, or a change in between would be lost.
+        let events = duties.gossip.events();
         Self {
             next_task: 0,
             backoff: Backoff::default(),
@@ -173,7 +180,8 @@ impl LeadershipState {
             expiry: Expiry::start(timers, coordinates, Instant::now()),
             token_expiry_at: Instant::now(),
             first_token: None,
-            returning: catalog::Returning::new(Instant::now()),
+            nodes: catalog::Queue::new(&duties.gossip.member_list(), Instant::now()),
+            events,
         }
     }
 
@@ -194,6 +202,17 @@ impl LeadershipState {
                 "the leader's changes to {name} keep being overwritten, backing off: something else also writes it"
             );
         }
+    }
+
+    /// Records the outcome of a command, and returns whether it took effect.
+    fn record_outcome(&mut self, subject: Subject, outcome: Outcome) -> bool {
+        if let Outcome::Error { text, .. } = outcome {
+            self.record(subject, Some(&text));
+            return false;
+        }
+        self.record(subject, None);
+        // Another change may have come first. The next reconciliation sees its result.
+        outcome != Outcome::Bool(false)
     }
 
     /// Records the result of a change of the Raft configuration, if one has ended. Returns whether it did.
@@ -269,7 +288,7 @@ impl Duties {
         let mut status = self.consensus.watch();
         let mut progress = self.consensus.watch();
         let mut members = self.gossip.watch();
-        let mut state = LeadershipState::new(self.timers.clone(), self.coordinates.clone());
+        let mut state = LeadershipState::new(self);
         let _barrier = self.measure_barrier();
         let mut started = Instant::now();
         let mut had_quorum = true;
@@ -311,7 +330,7 @@ impl Duties {
             let is_leaving = |member: &Arc<Member>| member.status == agent_gossip::Status::Leaving;
             let awaits_response = !now.is_settled()
                 || (!now.silent_voters().is_empty()
-                    && self.gossip.members().iter().any(is_leaving));
+                    && self.gossip.servers().iter().any(is_leaving));
             tokio::select! {
                 _ = members.changed() => {}
                 alive = status.roles_changed() => if !alive { return },
@@ -348,7 +367,8 @@ impl Duties {
         let Some(cluster) = self.consensus.identity().cluster() else {
             return Ok(false);
         };
-        let members = self.gossip.members();
+        let peers = status.peers.values().map(|peer| peer.node_id);
+        let members = self.gossip.member_list().servers_and(peers);
         let configured = self.shared.load().autopilot().cloned();
         let autopilot = configured.as_ref().unwrap_or(&self.autopilot);
         let policy = Policy::of(autopilot);
@@ -401,7 +421,7 @@ impl Duties {
                 Task::SessionChecks => self.begin_session_checks(state).await,
                 Task::Servers if !status.membership_committed => Ok(false),
                 Task::Servers => Ok(self.reconcile_servers(&view, &policy, state)),
-                Task::Members => self.reconcile_catalog(&members, state).await,
+                Task::Members => self.reconcile_catalog(state).await,
                 Task::Expiry => self.expire_due(state).await,
                 Task::ExpiredTokens => self.delete_expired_tokens(state).await,
             };
@@ -427,30 +447,43 @@ impl Duties {
         Ok(true)
     }
 
-    /// Makes the next change of the catalog. Returns whether it tried one.
+    /// Makes the next changes of the catalog. Returns whether it tried any, or has more to compare.
     async fn reconcile_catalog(
         &self,
-        members: &[Arc<Member>],
         state: &mut LeadershipState,
     ) -> Result<bool, agent_raft::Error> {
         let started = Instant::now();
-        state.returning.update(members, started);
+        loop {
+            match state.events.try_recv() {
+                Ok(event) => state.nodes.add(&event),
+                Err(TryRecvError::Lagged(_)) => state.nodes.add_all(&self.gossip.member_list()),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+            }
+        }
         let is_paused = |name: &str| {
             let subject = Subject::Member(name.to_owned());
-            state.backoff.is_paused(&subject, started) || state.returning.contains(name, started)
+            state.backoff.is_paused(&subject, started)
         };
-        let next = catalog::next_change(members, &self.datacenter, &self.shared.load(), is_paused);
-        let Some(change) = next else {
-            return Ok(false);
+        let changes = {
+            let (members, store) = (self.gossip.member_list(), self.shared.load());
+            (state.nodes).next_changes(&members, &self.datacenter, &store, started, is_paused)
         };
-        let subject = Subject::Member(change.node);
-        if self.propose(subject, change.command, state).await?
-            && let Some(event) = change.event
-        {
-            tracing::info!(target: "consul", "{event}");
+        if changes.is_empty() && state.nodes.has_more() {
+            // Gossip runs on this thread.
+            tokio::task::yield_now().await;
         }
-        self.timings.record(Work::ReconcileMember, started);
-        Ok(true)
+        let proposals = changes.into_iter().map(|change| async move {
+            (change.node, change.event, self.submit(change.command).await)
+        });
+        for (node, event, outcome) in join_all(proposals).await {
+            if state.record_outcome(Subject::Member(node), outcome?)
+                && let Some(event) = event
+            {
+                tracing::info!(target: "consul", "{event}");
+            }
+            self.timings.record(Work::ReconcileMember, started);
+        }
+        Ok(state.nodes.has_more())
     }
 
     /// Applies the next due expiry or coordinate update. Returns whether one was due.
@@ -502,18 +535,16 @@ impl Duties {
         command: Command,
         state: &mut LeadershipState,
     ) -> Result<bool, agent_raft::Error> {
+        let outcome = self.submit(command).await?;
+        Ok(state.record_outcome(subject, outcome))
+    }
+
+    async fn submit(&self, command: Command) -> Result<Outcome, agent_raft::Error> {
         let stamped = Stamped {
             unix_ms: self.env.clock.unix_ms(),
             command,
         };
-        let outcome = self.consensus.propose(stamped.encode()).await?;
-        if let Outcome::Error { text, .. } = outcome {
-            state.record(subject, Some(&text));
-            return Ok(false);
-        }
-        state.record(subject, None);
-        // Another change may have come first. The next reconciliation sees its result.
-        Ok(outcome != Outcome::Bool(false))
+        self.consensus.propose(stamped.encode()).await
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Observed<'a> {
     pub(super) cluster: Uuid,
     /// The state of Raft on this server.
     pub(super) status: &'a Status,
-    /// The members of the LAN pool.
+    /// The servers of the LAN pool, and the members that are Raft peers.
     pub(super) members: &'a [Arc<Member>],
     /// The replicated state.
     pub(super) store: &'a Store,

@@ -42,7 +42,7 @@ pub struct View<'a> {
     pub datacenter: &'a str,
     /// Raft id of the leader.
     pub own: RaftId,
-    /// The members of the LAN pool.
+    /// The servers of the LAN pool, and the members that are Raft peers.
     pub members: &'a [std::sync::Arc<Member>],
     /// The servers of the Raft configuration.
     pub peers: &'a BTreeMap<RaftId, PeerNode>,

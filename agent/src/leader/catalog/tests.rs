@@ -1,4 +1,10 @@
+use std::collections::BTreeMap;
+
+use tokio::time::Instant;
+
+use super::queue::{RETURN_TIME, SLICE};
 use super::*;
+use agent_gossip::Event;
 use agent_state::{Outcome, Session, Stamped};
 
 fn member(n: u8, role: &str, status: Status) -> Arc<Member> {
@@ -33,7 +39,16 @@ fn apply(store: &mut Store, command: Command) -> Outcome {
 }
 
 fn next(store: &Store, members: &[Arc<Member>]) -> Option<NodeChange> {
-    next_change(members, "dc1", store, |_| false)
+    next_unless(store, members, &[])
+}
+
+/// The first change of a leader that no longer waits for nodes.
+fn next_unless(store: &Store, members: &[Arc<Member>], paused: &[&str]) -> Option<NodeChange> {
+    let (members, now) = (members.iter().cloned().collect(), Instant::now());
+    let is_paused = |name: &str| paused.contains(&name);
+    let mut queue = Queue::new(&members, now);
+    let changes = queue.next_changes(&members, "dc1", store, now + RETURN_TIME, is_paused);
+    changes.into_iter().next()
 }
 
 /// Applies commands until the catalog matches gossip, and returns their number. None may be refused.
@@ -248,7 +263,7 @@ fn a_paused_member_does_not_hold_up_the_others() {
     ];
     let store = Store::default();
     let due = |paused: &[&str]| {
-        let next = next_change(&members, "dc1", &store, |name| paused.contains(&name));
+        let next = next_unless(&store, &members, paused);
         next.map(|change| change.node)
     };
     assert_eq!(due(&[]).as_deref(), Some("n1"));
@@ -265,17 +280,88 @@ fn a_new_leader_waits_for_nodes_that_gossip_has_not_found_yet() {
     let mut store = Store::default();
     settle(&mut store, &[server.clone(), client.clone()]);
     let elected = Instant::now();
-    let mut returning = Returning::new(elected);
-    let due = |returning: &Returning, now| {
-        let members = std::slice::from_ref(&server);
-        let next = next_change(members, "dc1", &store, |name| returning.contains(name, now));
-        next.map(|change| change.node)
+    let members = MemberList::from_iter([server]);
+    let due = |queue: &mut Queue, now| {
+        let changes = queue.next_changes(&members, "dc1", &store, now, |_| false);
+        Vec::from_iter(changes.into_iter().map(|change| change.node))
     };
-    returning.update(std::slice::from_ref(&server), elected);
-    assert_eq!(due(&returning, elected), None);
-    let late = elected + RETURN_TIME;
-    assert_eq!(due(&returning, late).as_deref(), Some("n2"));
+    let mut queue = Queue::new(&members, elected);
+    assert_eq!(due(&mut queue, elected), [""; 0]);
+    assert_eq!(due(&mut queue, elected + RETURN_TIME), ["n2"]);
     // One that was there is really gone.
-    returning.update(&[client], elected);
-    assert_eq!(due(&returning, elected).as_deref(), Some("n2"));
+    let mut queue = Queue::new(&members, elected);
+    queue.add(&Event::Reaped(client));
+    assert_eq!(due(&mut queue, elected), ["n2"]);
+}
+
+#[test]
+fn of_many_members_the_changed_ones_are_compared_at_once_and_the_others_in_slices() {
+    let numbered = |number: usize, status| {
+        Arc::new(Member {
+            name: format!("n{number:04}"),
+            id: Uuid::from_u128(number as u128 + 1),
+            ..Member::clone(&member(1, "node", status))
+        })
+    };
+    let (count, mut store, start) = (3 * SLICE, Store::default(), Instant::now());
+    let all = || (0..count).map(|number| numbered(number, Status::Alive));
+    let mut members: MemberList = all().collect();
+    let mut queue = Queue::new(&members, start);
+    // The numbers of changes and of batches.
+    let work = |queue: &mut Queue, members: &MemberList, store: &mut Store, second| {
+        let (now, mut done) = (start + std::time::Duration::from_secs(second), (0, 0));
+        loop {
+            let changes = queue.next_changes(members, "dc1", store, now, |_| false);
+            done = (
+                done.0 + changes.len(),
+                done.1 + usize::from(!changes.is_empty()),
+            );
+            for change in changes {
+                assert_eq!(apply(store, change.command), Outcome::Done);
+            }
+            if !queue.has_more() {
+                return done;
+            }
+        }
+    };
+    assert_eq!(
+        work(&mut queue, &members, &mut store, 0),
+        (count, count / 64)
+    );
+
+    let failed = numbered(count - 1, Status::Failed);
+    members = all().chain([failed.clone()]).collect();
+    queue.add(&Event::Failed(failed));
+    let node = numbered(count - 2, Status::Alive).name.clone();
+    apply(&mut store, Command::Deregister(Deregister::Node { node }));
+    let changes = [0, 1, 2].map(|second| work(&mut queue, &members, &mut store, second).0);
+    assert_eq!(changes, [1, 0, 1]);
+}
+
+#[test]
+fn more_names_than_a_slice_are_compared_in_turn_although_each_list_is_shorter() {
+    let named = |letter: char| {
+        (0..SLICE - 1).map(move |number| {
+            Arc::new(Member {
+                name: format!("{letter}{number}"),
+                id: Uuid::from_u128((letter as u128) << 16 | number as u128),
+                ..Member::clone(&member(1, "node", Status::Left))
+            })
+        })
+    };
+    let mut store = Store::default();
+    for missing in named('a') {
+        let change = register(&missing, "dc1", &store, CheckStatus::Passing).unwrap();
+        apply(&mut store, change.command);
+    }
+    let (members, now) = (named('b').collect(), Instant::now());
+    let mut queue = Queue::new(&members, now);
+    let has_more = [(); 2].map(|()| {
+        assert_eq!(
+            queue.next_changes(&members, "dc1", &store, now, |_| false),
+            []
+        );
+        queue.has_more()
+    });
+    assert_eq!(has_more, [true, false]);
 }

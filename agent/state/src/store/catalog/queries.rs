@@ -21,13 +21,16 @@ impl Store {
     }
 
     /// Names, in lower case and ascending, of the nodes that have a [`SERF_HEALTH`](super::SERF_HEALTH) check.
-    pub fn gossip_nodes(&self) -> impl Iterator<Item = &str> {
-        self.tables
-            .catalog
-            .lookups
-            .gossip_nodes
-            .iter()
-            .map(|name| &**name)
+    /// Only those after `name` are returned.
+    pub fn gossip_nodes_after(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let after = std::ops::Bound::Excluded(std::sync::Arc::<str>::from(name));
+        let nodes = &self.tables.catalog.lookups.gossip_nodes;
+        (nodes.range((after, std::ops::Bound::Unbounded))).map(|name| &**name)
+    }
+
+    /// Number of these nodes.
+    pub fn gossip_node_count(&self) -> usize {
+        self.tables.catalog.lookups.gossip_nodes.len()
     }
 
     /// The answer to a [`Query::Services`](crate::Query::Services) without metadata, borrowed: each name without a tag,

@@ -85,7 +85,7 @@ proptest! {
             prop_assert_eq!(f.store.counts().service_instances, services.len());
             let of_gossip = nodes.iter().filter(|node| node.checks.iter().any(|check| check.check_id == SERF_HEALTH));
             let of_gossip: Vec<_> = of_gossip.map(|node| node.node.node.to_lowercase()).collect();
-            prop_assert_eq!(f.store.gossip_nodes().collect::<Vec<_>>(), of_gossip);
+            prop_assert_eq!(f.store.gossip_nodes_after("").collect::<Vec<_>>(), of_gossip);
             for status in STATUSES {
                 let checks = nodes.iter().flat_map(|node| &node.checks).filter(|check| check.status == status);
                 prop_assert_eq!(f.store.query(&in_state(status.as_str())), Answer::Checks(checks.cloned().collect()));
