@@ -39,7 +39,7 @@ pub use route::snapshot::Snapshot;
 pub(crate) use security::certificates::LeafWatch;
 pub use security::tokens::TokenUse;
 pub(crate) use start::encryption as gossip_encryption;
-pub use start::{StartError, start};
+pub use start::{StartError, start, start_hollow};
 pub use telemetry::gauges::Gauge;
 
 use crate::config::Config;
@@ -209,6 +209,23 @@ impl Node {
     /// The members of the LAN pool, sorted by name, this node included.
     pub fn members(&self) -> Vec<Arc<Member>> {
         self.inner.gossip.members()
+    }
+
+    /// The servers among them. Unlike all members, they are quick to get in a pool of any size.
+    pub(crate) fn servers(&self) -> Arc<[Arc<Member>]> {
+        self.inner.gossip.servers()
+    }
+
+    /// The servers, and the members that are peers in this Raft status.
+    fn servers_and_peers(&self, status: &agent_raft::Status) -> Vec<Arc<Member>> {
+        let peers = status.peers.values().map(|peer| peer.node_id);
+        self.inner.gossip.member_list().servers_and(peers)
+    }
+
+    /// Number of members of the LAN pool that are alive.
+    fn alive_count(&self) -> usize {
+        let members = self.inner.gossip.member_list();
+        members.count(agent_gossip::Status::Alive)
     }
 
     /// This node's own member record.

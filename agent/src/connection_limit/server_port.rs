@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use super::LimitWarning;
 use agent_env::{DescriptorPermit, DescriptorUse, Descriptors};
 
-/// Most connections for requests. A cluster has at most a few thousand clients, with one or two connections each.
-const CALLS_MAX: usize = 8192;
+/// Most connections for requests. Each client with a blocking query has one to the leader.
+const CALLS_MAX: usize = 65_536;
 
 /// Most connections whose purpose is not known yet.
 const HANDSHAKES_MAX: usize = 8192;

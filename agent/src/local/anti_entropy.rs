@@ -40,8 +40,9 @@ const MAX_STALE: Duration = Duration::from_secs(2);
 /// Random delay per node after servers become available, so that the agents do not all sync at once.
 const STAGGER_PER_NODE: Duration = Duration::from_millis(20);
 
-/// Upper bound of this delay.
+/// Upper bound of this delay, unless that would mean more than 500 syncs a second.
 const STAGGER_MAX: Duration = Duration::from_secs(3);
+const STAGGER_PER_NODE_MIN: Duration = Duration::from_millis(2);
 
 /// How long a registration waits for the catalog. Source: Consul's default of `rpc_hold_timeout`, for which its
 /// requests wait for a leader.
@@ -172,7 +173,7 @@ async fn new_server(servers: &dyn Servers, known: &mut BTreeSet<(Uuid, u64)>) {
 fn stagger(servers: &dyn Servers, random: &dyn agent_env::Random) -> Duration {
     let nodes = u32::try_from(servers.nodes()).unwrap_or(u32::MAX);
     let max = STAGGER_PER_NODE.saturating_mul(nodes).min(STAGGER_MAX);
-    below(random, max)
+    below(random, max.max(STAGGER_PER_NODE_MIN.saturating_mul(nodes)))
 }
 
 /// A random duration below `max`.

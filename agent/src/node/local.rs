@@ -116,8 +116,7 @@ impl Servers for Node {
     }
 
     fn nodes(&self) -> usize {
-        let members = self.members();
-        members.iter().filter(|m| m.status == Status::Alive).count()
+        self.alive_count()
     }
 
     fn are_known(&self) -> bool {
@@ -125,7 +124,7 @@ impl Servers for Node {
     }
 
     fn alive(&self) -> BTreeSet<(Uuid, u64)> {
-        let members = self.members();
+        let members = self.servers();
         let servers = members.iter().filter(|m| server_addr(m).is_some());
         servers
             .filter(|m| m.status == Status::Alive)
@@ -134,7 +133,7 @@ impl Servers for Node {
     }
 
     fn servers_changed(&self) -> BoxFuture<'_, ()> {
-        let mut members = self.inner.gossip.watch();
+        let mut members = self.inner.gossip.watch_servers();
         members.mark_unchanged();
         async move {
             let joined = async {

@@ -8,3 +8,14 @@ pub(super) mod join_again;
 pub(super) mod leave;
 pub(super) mod server_addresses;
 pub(super) mod versions;
+
+/// Pause of a task that reads all members at each change, for each of them: 5 s among 20,000.
+const PAUSE_PER_MEMBER: std::time::Duration = std::time::Duration::from_micros(250);
+
+impl super::Node {
+    /// Pauses after a pass over all members, so that changes cost no more in a large pool than in a small one.
+    pub(super) async fn pause_after_members(&self) {
+        let count = u32::try_from(self.inner.gossip.member_list().len()).unwrap_or(u32::MAX);
+        tokio::time::sleep(PAUSE_PER_MEMBER.saturating_mul(count)).await;
+    }
+}

@@ -208,8 +208,8 @@ impl Node {
     }
 
     async fn gather_proxies(&self, server: &Server) -> Result<ProxyList, Error> {
-        let members = self.members();
-        let others = members.iter();
+        let servers = self.servers();
+        let others = servers.iter();
         let others = others.filter(|one| one.status == Status::Alive && one.id != self.id());
         let (request, deadline) = (
             Request::Proxies { all_servers: false },
@@ -228,6 +228,7 @@ impl Node {
             true => Vec::new(),
             false => join_all(asked).await,
         };
+        let members = self.members();
         let agents = members.iter().map(|member| member.name.as_str());
         Ok(list::merge(own, others, &agents.collect::<BTreeSet<_>>()))
     }

@@ -44,8 +44,16 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a request that does not wait for a change.
 const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Interval of attempts while there is no leader.
+/// Interval of attempts while there is no leader. That of clients is at least this long for each agent, so that all
+/// together make 10,000 attempts a second.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const LEADER_POLL_PER_AGENT: Duration = Duration::from_micros(100);
+
+/// Number of agents above which a client asks one server of its own, and closes idle connections.
+const LARGE_DATACENTER: usize = 1024;
+
+/// A connection is closed if it has had no call for this time, or up to twice that.
+const IDLE_TIME: Duration = Duration::from_secs(10);
 
 /// Result of one attempt.
 enum Try<T> {
@@ -299,15 +307,16 @@ impl Node {
 
     /// Waits for the interval, or until a leader is elected.
     async fn wait_for_leader(&self, deadline: Instant) {
-        let jitter = Duration::from_millis(
-            self.inner
-                .env
-                .random
-                .below(LEADER_POLL_INTERVAL.as_millis() as u64),
-        );
-        let pause = tokio::time::sleep_until(
-            (Instant::now() + LEADER_POLL_INTERVAL / 2 + jitter).min(deadline),
-        );
+        let clients = if self.is_server() {
+            0
+        } else {
+            self.alive_count() as u32
+        };
+        let interval = LEADER_POLL_INTERVAL.max(LEADER_POLL_PER_AGENT * clients);
+        let jitter =
+            Duration::from_millis(self.inner.env.random.below(interval.as_millis() as u64));
+        let pause =
+            tokio::time::sleep_until((Instant::now() + interval / 2 + jitter).min(deadline));
         match &self.inner.server {
             Some(server) => {
                 // Only a new leader counts. Attempts change the status too, so that two waiting requests would wake
@@ -380,7 +389,7 @@ impl Node {
         let mut servers = self.alive_servers();
         let mut fallback = None;
         while !servers.is_empty() {
-            let pick = self.inner.env.random.below(servers.len() as u64) as usize;
+            let pick = self.pick_server(servers.len());
             let answered = self
                 .ask(servers.swap_remove(pick), &request(), deadline)
                 .await;
@@ -403,10 +412,30 @@ impl Node {
         fallback.unwrap_or_else(|| Response(Err(self.no_server_error())))
     }
 
+    /// The position of the server to ask, among so many. In a large datacenter each client keeps to one, which then holds a
+    /// share of the connections and not all.
+    fn pick_server(&self, count: usize) -> usize {
+        if self.alive_count() > LARGE_DATACENTER {
+            crc32c::crc32c(self.id().as_bytes()) as usize % count
+        } else {
+            self.inner.env.random.below(count as u64) as usize
+        }
+    }
+
+    /// Closes the idle connections of a client in a large datacenter. Each takes a descriptor and memory of its server.
+    pub(super) async fn close_idle_connections(self) {
+        loop {
+            tokio::time::sleep(IDLE_TIME).await;
+            if self.alive_count() > LARGE_DATACENTER {
+                self.inner.rpc_pool.close_idle();
+            }
+        }
+    }
+
     /// The error when no server can be asked.
     fn no_server_error(&self) -> Error {
         let knows_server =
-            self.inner.server.is_some() || self.members().iter().any(|m| server_addr(m).is_some());
+            self.inner.server.is_some() || self.servers().iter().any(|m| server_addr(m).is_some());
         if knows_server {
             Error::NoLeader
         } else {

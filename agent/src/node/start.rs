@@ -36,6 +36,7 @@ use crate::leader::{AclDuty, Duties};
 use crate::local::Local;
 use crate::tls::Tls;
 use agent_env::{Env, text_file, write_atomic};
+use agent_gossip::hollow::HollowPool;
 use agent_gossip::{self, Gossip, Tags};
 use agent_raft::SharedStore;
 use agent_raft::transport::{self, Pool, Purpose, VersionRange, Versions};
@@ -108,12 +109,38 @@ pub async fn start(env: Env, config: Config, raft_runtime: Handle) -> Result<Nod
     start_speaking(transport::CURRENT, env, config, raft_runtime).await
 }
 
+/// Starts a client whose gossip is a member of a hollow pool, for benchmarks.
+pub async fn start_hollow(env: Env, config: Config, pool: &HollowPool) -> Result<Node, StartError> {
+    let join = |env, config: Arc<Config>, id, tags| {
+        std::future::ready(Ok((
+            pool.add(env, gossip_settings(&config, id, tags)),
+            None,
+        )))
+    };
+    start_with(transport::CURRENT, env, config, Handle::current(), join).await
+}
+
 /// As [`start`], for a node that speaks these versions of the server protocol.
 pub(super) async fn start_speaking(
     own_versions: VersionRange,
     env: Env,
     config: Config,
     raft_runtime: Handle,
+) -> Result<Node, StartError> {
+    let threads = env.threads.clone();
+    let join = move |env, config, id, tags| {
+        result_of(threads.spawn_timer(start_gossip(env, config, id, tags)))
+    };
+    start_with(own_versions, env, config, raft_runtime, join).await
+}
+
+/// Starts a node in the gossip pools that `join` starts.
+async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossip::StartError>>>(
+    own_versions: VersionRange,
+    env: Env,
+    config: Config,
+    raft_runtime: Handle,
+    join: impl FnOnce(Env, Arc<Config>, Uuid, Tags) -> F,
 ) -> Result<Node, StartError> {
     let config = Arc::new(config);
     let protocol = Arc::new(Versions::new(own_versions));
@@ -158,8 +185,7 @@ pub(super) async fn start_speaking(
         }
         (server, listener) = (Some(opened), Some(bound));
     }
-    let pools = start_gossip(env.clone(), config.clone(), node_id, tags);
-    let (gossip, wan) = match result_of(env.threads.spawn_timer(pools)).await {
+    let (gossip, wan) = match join(env.clone(), config.clone(), node_id, tags).await {
         Ok(started) => started,
         Err(error) => {
             if let Some(server) = server {
@@ -262,6 +288,7 @@ pub(super) async fn start_speaking(
     }
     if !node.is_server() {
         node.spawn(super::proxies::report_proxies(node.clone()));
+        node.spawn(node.clone().close_idle_connections());
     }
     if !node.config().disable_coordinates {
         node.spawn(send_coordinate(node.clone()));
@@ -294,6 +321,7 @@ impl Node {
         self.abort_on_shutdown(self.inner.raft_runtime.spawn(serve));
         offer_summary(self, server);
         self.spawn(publish_cluster(self.clone()));
+        self.spawn(versions::report_incompatible_clients(self.clone()));
         self.spawn(watch_leadership(self.clone()));
         self.spawn(watch_leader_contact(self.clone()));
         let (mut join, consensus) = (join_attempted.clone(), server.consensus.clone());

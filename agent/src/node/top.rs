@@ -130,7 +130,7 @@ impl Node {
 
     async fn gather_traffic(&self) -> Result<TrafficReport, Error> {
         let mut report = self.own_traffic().await?;
-        let (members, deadline) = (self.members(), Instant::now() + ASK_TIMEOUT);
+        let (members, deadline) = (self.servers(), Instant::now() + ASK_TIMEOUT);
         let request = Request::Traffic { all_servers: false };
         let others = members
             .iter()

@@ -39,6 +39,13 @@ const MAX_CONCURRENT: usize = MAX_WAITING + QUEUE;
 /// Time in which the other side must take a response, which holds memory that others wait for.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// Size of the buffers of a connection.
+const BUFFER_BYTES: usize = 16 << 10;
+
+/// A server reads the first requests of a connection through a small buffer. Thousands of clients make hardly more.
+const FIRST_REQUESTS: u32 = 64;
+const FIRST_BUFFER_BYTES: usize = 512;
+
 /// Bytes of a request before its body.
 const REQUEST_HEAD: usize = 13;
 
@@ -196,9 +203,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
         .expect("no code panics while it holds this lock")
 }
 
-async fn write_loop(write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receiver<Outgoing>) {
-    let mut write = BufWriter::with_capacity(16 << 10, write);
+async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receiver<Outgoing>) {
     while let Some(first) = outgoing.recv().await {
+        // An idle connection has none.
+        let mut write = BufWriter::with_capacity(BUFFER_BYTES, &mut write);
         let mut next = Some(first);
         // Everything that is queued is sent with one system call.
         while let Some(item) = next {
@@ -243,7 +251,7 @@ fn remaining_ms(deadline: Instant) -> u32 {
 
 async fn read_responses(read: ReadHalf<BoxStream>, waiters: Waiters, replaced: CancellationToken) {
     let responses = async {
-        let mut read = BufReader::with_capacity(16 << 10, read);
+        let mut read = BufReader::with_capacity(BUFFER_BYTES, read);
         while let Ok(Some(mut frame)) = read_frame(&mut read).await {
             if frame.len() < 8 {
                 break;
@@ -346,11 +354,19 @@ async fn serve_requests<H: Handler>(
     queue: &mpsc::Sender<Outgoing>,
     tasks: &mut JoinSet<u64>,
 ) -> Result<(), Error> {
-    let mut read = BufReader::with_capacity(16 << 10, read);
+    let mut read = BufReader::with_capacity(FIRST_BUFFER_BYTES, read);
+    let mut small_reads = Some(FIRST_REQUESTS);
     // Tasks by call number, until their end is noticed below.
     let mut running: BTreeMap<u64, AbortHandle> = BTreeMap::new();
     let (violation, mut violations) = mpsc::channel(1);
     loop {
+        small_reads = small_reads.map(|left| left.saturating_sub(1));
+        if small_reads
+            .take_if(|left| *left == 0 && read.buffer().is_empty())
+            .is_some()
+        {
+            read = BufReader::with_capacity(BUFFER_BYTES, read.into_inner());
+        }
         let frame = tokio::select! {
             frame = read_frame(&mut read) => frame.map_err(Error::Lost)?,
             // A partly read frame is lost, which does not matter: the connection ends.

@@ -42,6 +42,8 @@ struct Connection {
     caller: OnceCell<Caller>,
     /// Whether a call on it has been answered, or has shown that the server closes it at once.
     is_judged: AtomicBool,
+    /// Whether a call has used it since the last [`Pool::close_idle`].
+    is_used: AtomicBool,
     /// Whether its server is gone. Whoever accepts the connection after that is another process.
     is_abandoned: AtomicBool,
     /// Cancelled when further calls must use another connection.
@@ -108,7 +110,16 @@ impl Pool {
         if connection.caller.get().is_some_and(Caller::is_closed) {
             *connection = Arc::default();
         }
+        connection.is_used.store(true, Ordering::Relaxed);
         connection.clone()
+    }
+
+    /// Closes the connections on which no call waits, and none has begun since the last call of this.
+    pub fn close_idle(&self) {
+        self.lock().retain(|_, connection| {
+            let has_calls = Arc::strong_count(connection) > 1;
+            connection.is_used.swap(has_calls, Ordering::Relaxed) || has_calls
+        });
     }
 
     async fn connect(
@@ -306,6 +317,19 @@ mod tests {
             assert!(matches!(answer, Err(Error::Timeout(_))), "{answer:?}");
             assert_eq!(connections(), expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_connection_without_recent_and_waiting_calls_is_idle() {
+        let pool = pool(ms(0));
+        let open_after_closing = || {
+            pool.close_idle();
+            pool.lock().len()
+        };
+        let waiting = pool.call(ADDRESS, 0, empty, ms(10));
+        let meanwhile = async { [(); 3].map(|()| open_after_closing()) };
+        assert_eq!(tokio::join!(biased; waiting, meanwhile).1, [1, 1, 1]);
+        assert_eq!([(); 2].map(|()| open_after_closing()), [1, 0]);
     }
 
     #[tokio::test(start_paused = true)]

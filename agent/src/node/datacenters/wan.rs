@@ -182,7 +182,7 @@ impl Node {
                 .find(|row| row.node.eq_ignore_ascii_case(name));
             row.map(|row| row.place).unwrap_or_default()
         };
-        let members = self.members();
+        let members = self.servers();
         let servers = members
             .iter()
             .filter(|member| member.status == Status::Alive && server_addr(member).is_some());
@@ -208,12 +208,13 @@ pub(in crate::node) async fn flood_join(node: Node) {
     let Some(wan) = &node.inner.wan else {
         return;
     };
-    let (mut lan_changes, mut wan_changes) = (node.inner.gossip.watch(), wan.gossip.watch());
+    let (mut lan_changes, mut wan_changes) =
+        (node.inner.gossip.watch_servers(), wan.gossip.watch());
     let mut tried: Vec<(String, SocketAddr)> = Vec::new();
     loop {
         lan_changes.mark_unchanged();
         wan_changes.mark_unchanged();
-        let lan = node.members();
+        let lan = node.servers();
         let missing =
             routing_table::missing_from_wan(&lan, &wan.gossip.members(), &node.config().datacenter);
         let fresh = missing.iter().filter(|one| !tried.contains(one));

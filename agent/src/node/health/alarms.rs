@@ -105,7 +105,7 @@ impl Node {
     fn divergence_alarm(&self, server: &Server, found: Divergence) -> Alarm {
         let Divergence { id, is_copy, fork } = found;
         let mut known = server.consensus.status().peers;
-        known.extend(self.members().iter().filter_map(|member| peer_of(member)));
+        known.extend(self.servers().iter().filter_map(|member| peer_of(member)));
         let known = known.remove(&id).map(|peer| peer.name);
         let is_former = known.is_none() && !is_copy;
         let name = known.unwrap_or_else(|| {

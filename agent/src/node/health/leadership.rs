@@ -138,7 +138,7 @@ impl Node {
             });
         }
         let (ineligible, blocked) = (consensus.ineligible(), consensus.blocked_servers());
-        obstacle(&consensus.status(), &self.members(), ineligible, &blocked)
+        obstacle(&consensus.status(), &self.servers(), ineligible, &blocked)
     }
 }
 

@@ -153,7 +153,10 @@ impl Node {
 
     /// Whether all living servers of this handle's datacenter announce a feature by its gossip tag.
     pub fn servers_support(&self, tag: &str) -> bool {
-        all_servers_support(&self.members_of_datacenter(), tag)
+        match self.remote_datacenter {
+            None => all_servers_support(&self.servers(), tag),
+            Some(_) => all_servers_support(&self.members_of_datacenter(), tag),
+        }
     }
 
     /// The gossip members of this handle's datacenter. Of another one, only servers are known.

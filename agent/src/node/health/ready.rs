@@ -22,7 +22,7 @@ pub(in crate::node) fn not_ready(node: &Node) -> Option<String> {
             None => why,
         }),
         None => {
-            let servers = node.members().iter().any(|m| server_addr(m).is_some());
+            let servers = node.servers().iter().any(|m| server_addr(m).is_some());
             if !servers {
                 return Some("no server is known".to_owned());
             }

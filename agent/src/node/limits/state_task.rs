@@ -130,7 +130,7 @@ async fn follow_history(node: &Node, server: &Server, others: &Others) -> bool {
     let may_change = match (&wanted, current) {
         // Also a server that is down would stop at the command when it returns.
         (Some(_), None) => {
-            let members = node.members();
+            let members = node.servers();
             let mut supporting = members
                 .iter()
                 .filter(|one| one.tags.contains_key(SUPPORTS_REVISIONS));

@@ -99,7 +99,7 @@ fn expected_cluster(lan: &Gossip, wan: Option<&Gossip>, address: SocketAddr) -> 
     let remote = wan.into_iter().flat_map(Gossip::members);
     let remote = remote.filter(|member| member.tags.get("dc") != own.tags.get("dc"));
     let there = remote
-        .chain(lan.members())
+        .chain(lan.servers().to_vec())
         .filter(|member| server_addr(member) == Some(address));
     // A member that has failed may have had this address before.
     match there.max_by_key(|member| member.status == Status::Alive) {

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use crate::node::{Error, Node};
 use crate::rpc::{Answer, Request};
 use agent_env::with_jitter;
-use agent_gossip::Status;
 use agent_types::coordinate::Coordinate;
 
 /// Shortest time between two updates. Consul's value.
@@ -63,13 +62,14 @@ impl Node {
 pub(in crate::node) async fn send_coordinate(node: Node) {
     let mut last = LastSent::default();
     // The first update waits for the node's registration in the catalog, with jitter for nodes that start together.
-    let mut pause = Duration::from_secs(1);
+    let random = &*node.inner.env.random;
+    tokio::time::sleep(with_jitter(Duration::from_secs(1), random)).await;
+    let spread = interval(node.alive_count()) - INTERVAL_MIN;
+    let mut pause = Duration::from_millis(random.below(spread.as_millis() as u64));
     loop {
-        tokio::time::sleep(with_jitter(pause, &*node.inner.env.random)).await;
+        tokio::time::sleep(with_jitter(pause, random)).await;
         let (coordinate, now) = (node.coordinate(), Instant::now());
-        let mut nodes = node.members();
-        nodes.retain(|member| member.status == Status::Alive);
-        pause = interval(nodes.len());
+        pause = interval(node.alive_count());
         if !last.is_due(&coordinate, now) {
             continue;
         }

@@ -44,7 +44,7 @@ impl Formation {
     /// Runs until this server belongs to a cluster.
     pub(in crate::node) async fn run(mut self) {
         let (mut throttle, mut errors) = (LogThrottle::default(), LogThrottle::default());
-        let mut changes = self.gossip.watch();
+        let mut changes = self.gossip.watch_servers();
         let mut formed = self.consensus.identity().watch_cluster();
         loop {
             changes.mark_unchanged();
@@ -84,7 +84,7 @@ impl Formation {
                 .await
                 .map_err(|e| e.to_string())?;
         }
-        let members = self.gossip.members();
+        let members = self.gossip.servers();
         let decision = decide(&Situation {
             own: self.node_id,
             datacenter: &self.config.datacenter,
@@ -277,7 +277,7 @@ impl Formation {
         else {
             return Ok(());
         };
-        let members = self.gossip.members();
+        let members = self.gossip.servers();
         let Some(addr) = members
             .iter()
             .find(|m| m.id == initiator)

@@ -230,12 +230,8 @@ impl Node {
 
     /// Whether other members of the pool are alive.
     fn has_company(&self, pool: Pool) -> bool {
-        let members = self.pool(pool).map(|(gossip, _)| gossip.members());
-        let alive = members
-            .iter()
-            .flatten()
-            .filter(|m| m.status == Status::Alive);
-        alive.count() > 1
+        let members = self.pool(pool).map(|(gossip, _)| gossip.member_list());
+        members.is_some_and(|members| members.count(Status::Alive) > 1)
     }
 }
 

@@ -36,13 +36,13 @@ pub(in crate::node) async fn join_again(node: &Node) {
     if config.retry_join.is_empty() {
         return;
     }
-    let plan = || lan_round(&node.members(), node.inner.node_id, config.server);
+    let plan = || lan_round(&node.servers(), node.inner.node_id, config.server);
     let interval = if config.server {
         config.retry_interval.max(INTERVAL_MIN)
     } else {
         config.retry_interval
     };
-    let mut members = node.inner.gossip.watch();
+    let mut members = node.inner.gossip.watch_servers();
     loop {
         members.mark_unchanged();
         if plan() == Round::Skip {

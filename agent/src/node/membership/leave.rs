@@ -109,7 +109,7 @@ impl Node {
     async fn transfer_leadership(&self, server: &Server) {
         let deadline = Instant::now() + LEAVE_TIMEOUT;
         while Instant::now() < deadline {
-            let members = self.members();
+            let members = self.servers();
             let leaving = members.iter().filter(|one| one.status == Status::Leaving);
             let leaving: Vec<_> = leaving.filter_map(|one| Some(peer_of(one)?.0)).collect();
             let mut successors = server.consensus.status().successors();

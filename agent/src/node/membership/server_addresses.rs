@@ -48,13 +48,13 @@ impl AliveServers {
 }
 
 /// Updates Raft's address book, ends the calls to servers that are gone, and the pauses between attempts to connect
-/// to servers that are back. Logs members that this agent cannot talk to.
+/// to servers that are back. Logs servers that this agent cannot talk to.
 pub(in crate::node) async fn follow_servers(node: Node, addresses: AddressBook) {
-    let mut news = node.inner.gossip.watch();
+    let mut news = node.inner.gossip.watch_servers();
     let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
     loop {
         news.mark_unchanged();
-        let members = node.members();
+        let members = node.servers();
         report_incompatible(&node, &members, &reported);
         if let Some(server) = &node.inner.server {
             let peers = server.consensus.status().peers;

@@ -20,7 +20,7 @@ fn versions_of(member: &Member) -> VersionRange {
 
 /// What the server at `address` announces; `None` if no pool knows it.
 pub(in crate::node) fn announced(pools: &[Gossip], address: SocketAddr) -> Option<VersionRange> {
-    let members = pools.iter().flat_map(Gossip::members);
+    let members = pools.iter().flat_map(|pool| pool.servers().to_vec());
     let servers = members.filter(|member| server_addr(member) == Some(address));
     // A member that has failed may have had this address before.
     let server = servers.max_by_key(|member| member.status == Status::Alive)?;
@@ -66,9 +66,30 @@ impl Incompatible<'_> {
 impl Node {
     /// Names of the members that cannot work together with this agent, for `info`.
     pub(in crate::node) fn incompatible_members(&self) -> Vec<String> {
-        let (own, members) = (self.inner.versions.own(), self.members());
+        let own = self.inner.versions.own();
+        let members = if self.is_server() {
+            self.members()
+        } else {
+            self.servers().to_vec()
+        };
         let found = incompatible(own, self.is_server(), &members);
         found.map(|other| other.member.name.clone()).collect()
+    }
+}
+
+/// Logs the clients that cannot work together with this server.
+pub(in crate::node) async fn report_incompatible_clients(node: Node) {
+    let (mut changes, reported) = (node.inner.gossip.watch(), ReportedErrors::default());
+    loop {
+        changes.mark_unchanged();
+        let mut clients = node.members();
+        clients.retain(|member| server_addr(member).is_none());
+        report_incompatible(&node, &clients, &reported);
+        drop(clients);
+        node.pause_after_members().await;
+        if changes.changed().await.is_err() {
+            return;
+        }
     }
 }
 

@@ -312,7 +312,9 @@ async fn connection(
         let (connection, purpose) = transport::accept(stream, versions, calls.named).await?;
         Ok((connection, purpose, peer))
     };
-    let (connection, purpose, peer) = tokio::time::timeout(handshake_timeout, slot.run(handshake))
+    // Boxed, like the purposes of servers below: the task of each of thousands of clients would keep room for them.
+    let handshake = Box::pin(slot.run(handshake));
+    let (connection, purpose, peer) = tokio::time::timeout(handshake_timeout, handshake)
         .await
         .unwrap_or(None)
         .unwrap_or(Err(transport::Error::Timeout(handshake_timeout)))?;
@@ -320,7 +322,7 @@ async fn connection(
         return Err(transport::Error::Protocol(why.to_owned()));
     }
     let is_server = || {
-        let members = calls.node.members();
+        let members = calls.node.servers();
         let mut servers = members.iter().filter_map(|member| server_addr(member));
         servers.any(|server| server.ip() == calls.from.ip())
     };
@@ -368,10 +370,18 @@ async fn connection(
                 () = tokio::time::sleep(CERTIFICATE_CONNECTION_TIME_MAX) => Ok(()),
             }
         }
-        Purpose::Raft => transport::serve(connection, service.clone(), outdated).await,
-        Purpose::Greeting => service.serve_greeting(connection).await,
-        Purpose::Append => unless_replaced(service.serve_append(connection), outdated).await,
-        Purpose::Snapshot => unless_replaced(service.serve_snapshot(connection), outdated).await,
+        Purpose::Raft => Box::pin(transport::serve(connection, service.clone(), outdated)).await,
+        Purpose::Greeting => Box::pin(service.serve_greeting(connection)).await,
+        Purpose::Append => {
+            Box::pin(unless_replaced(service.serve_append(connection), outdated)).await
+        }
+        Purpose::Snapshot => {
+            Box::pin(unless_replaced(
+                service.serve_snapshot(connection),
+                outdated,
+            ))
+            .await
+        }
     }
 }
 

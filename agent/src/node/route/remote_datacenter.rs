@@ -101,7 +101,7 @@ impl Node {
 
     /// Server addresses of this datacenter's servers that are alive.
     pub(in crate::node) fn alive_servers(&self) -> Vec<SocketAddr> {
-        self.members()
+        self.servers()
             .iter()
             .filter(|m| m.status == Status::Alive)
             .filter_map(|m| server_addr(m))

@@ -369,7 +369,12 @@ impl Server {
         self.stability
             .lock()
             .expect("no code panics while it holds this lock")
-            .update(status, &node.members(), &config, node.env().clock.unix_ms())
+            .update(
+                status,
+                &node.servers_and_peers(status),
+                &config,
+                node.env().clock.unix_ms(),
+            )
     }
 
     async fn renew_session(&self, id: Uuid, deadline: Instant) -> Result<Answer, Error> {

@@ -86,7 +86,7 @@ impl Node {
             return server.take_snapshot(self, !stale).await;
         }
         let servers: Vec<SocketAddr> = if stale {
-            let members = self.members();
+            let members = self.servers();
             let alive = members.iter().filter(|m| m.status == Status::Alive);
             alive.filter_map(|member| server_addr(member)).collect()
         } else {

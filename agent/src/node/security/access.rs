@@ -389,7 +389,7 @@ impl Node {
         let has_data = |member: &Arc<Member>| {
             member.status == Status::Alive && member.tags.contains_key(CLUSTER)
         };
-        if !self.members().iter().any(has_data) {
+        if !self.servers().iter().any(has_data) {
             rules.push_str("\noperator = \"read\"");
         }
         let granted = TokenRules {

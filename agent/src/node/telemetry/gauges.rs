@@ -11,13 +11,17 @@ pub type Gauge = (&'static str, f64);
 impl Node {
     /// The current values of all gauges.
     pub fn gauges(&self) -> Vec<Gauge> {
-        let members = self.members();
-        let alive = members.iter().filter(|m| m.status == Status::Alive);
-        let (servers, clients): (Vec<_>, Vec<_>) = alive.partition(|m| server_addr(m).is_some());
+        let members = self.inner.gossip.member_list();
+        let alive = members
+            .servers()
+            .iter()
+            .filter(|m| m.status == Status::Alive);
+        let servers = alive.filter(|m| server_addr(m).is_some()).count();
+        let clients = members.count(Status::Alive) - servers;
         let stall = self.inner.env.disk.activity().stall();
         let mut gauges = vec![
-            ("members.servers", servers.len() as f64),
-            ("members.clients", clients.len() as f64),
+            ("members.servers", servers as f64),
+            ("members.clients", clients as f64),
             (
                 "agent.disk.stalled_seconds",
                 stall.map_or(0.0, |call| call.age.as_secs() as f64),

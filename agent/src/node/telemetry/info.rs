@@ -113,7 +113,7 @@ pub(in crate::node) fn info(node: &Node) -> BTreeMap<String, Block> {
             ("acl", acl.to_owned()),
             (
                 "known_servers",
-                node.members()
+                node.servers()
                     .iter()
                     .filter(|m| server_addr(m).is_some())
                     .count()

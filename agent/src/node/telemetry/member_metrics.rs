@@ -81,6 +81,7 @@ impl Node {
             for name in history.update(self.members(), Instant::now()) {
                 metrics.count(name, &[]);
             }
+            self.pause_after_members().await;
             if changes.changed().await.is_err() {
                 return;
             }

@@ -27,7 +27,7 @@ pub(super) async fn follow_primary_ca(
     primary: &Node,
     position: Position,
 ) -> Result<Position, Error> {
-    if !all_servers_support(&node.members(), SUPPORTS_INTERMEDIATE) {
+    if !all_servers_support(&node.servers(), SUPPORTS_INTERMEDIATE) {
         return Err(Error::Refused(
             "a server in this datacenter runs a version that cannot sign with an intermediate certificate: upgrade it first"
                 .to_owned(),

@@ -105,7 +105,7 @@ impl Server {
 }
 
 fn holders(status: &Status, node: &Node) -> Holders {
-    let members = node.members();
+    let members = node.servers_and_peers(status);
     let with_generation = |id| {
         let node_id = status.peers.get(&id).map(|peer| peer.node_id);
         let member = members.iter().find(|member| Some(member.id) == node_id);

@@ -80,9 +80,9 @@ pub(in crate::node) async fn renew_own_certificate(node: Node) {
     }
 }
 
-/// Waits; while no server is known, only until the members change.
+/// Waits; while no server is known, only until the servers change.
 async fn pause(node: &Node, pause: Duration) {
-    let mut members = node.inner.gossip.watch();
+    let mut members = node.inner.gossip.watch_servers();
     members.mark_unchanged();
     let no_server = node.alive_servers().is_empty();
     tokio::select! {
