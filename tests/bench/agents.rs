@@ -60,15 +60,15 @@ struct Each {
     servers: f64,
 }
 
-/// How many times rarer an agent looks at the catalog among so many. Source: Consul.
-fn scale(agents: usize) -> u32 {
-    (agents as f64 / 128.0).log2().ceil().max(0.0) as u32 + 1
+/// The shortest time between two looks of an agent at the catalog, among so many.
+pub(crate) fn look_interval(agents: usize) -> Duration {
+    LOOK_INTERVAL * agent_gossip::interval_factor(agents, 128)
 }
 
 /// Looks at `fleet` at rest: once all agents have looked at the catalog twice, so that their looks are spread as they
 /// will be for ever.
 fn rest(fleet: &Fleet) -> Each {
-    std::thread::sleep(LOOK_INTERVAL * 2 * scale(fleet.agents.len()));
+    std::thread::sleep(look_interval(fleet.agents.len()) * 2);
     let (before, begun) = (fleet.used(), Instant::now());
     std::thread::sleep(Duration::from_secs(setting("BENCH_AGENTS_SECONDS", 60)));
     let (after, time) = (fleet.used(), begun.elapsed());

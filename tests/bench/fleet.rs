@@ -69,7 +69,7 @@ pub(crate) struct Fleet {
     // Before the folder of the cluster, where they have their data.
     pub(crate) agents: Vec<Agent>,
     blocks: Vec<AddressBlock>,
-    cluster: Cluster,
+    pub(crate) cluster: Cluster,
     /// What servers and agents have in their files beside what is needed.
     config: Value,
 }

@@ -13,6 +13,8 @@ mod cores;
 mod dns;
 mod fill;
 mod fleet;
+mod gossip;
+mod hollow;
 mod kube;
 mod large;
 mod limit;
@@ -57,7 +59,7 @@ const TOGETHER: [Subject; 6] = [
 ];
 
 /// The parts that take longer or need a Kubernetes.
-const ALONE: [Subject; 5] = [
+const ALONE: [Subject; 7] = [
     (
         "large",
         "One server, 10,000 nodes, 100,000 instances",
@@ -75,16 +77,24 @@ const ALONE: [Subject; 5] = [
         mesh::measure,
     ),
     ("kube", "Kubernetes", kube::measure),
+    (
+        "hollow",
+        "Three servers, and clients with ten services each",
+        hollow::measure,
+    ),
+    ("gossip", "Simulated pools", gossip::measure),
 ];
 
 /// Sections of the page: of the parts that run together, and of each of the others.
-const SECTIONS: [&str; 6] = [
+const SECTIONS: [&str; 8] = [
     "make bench",
     "BENCH=agents make bench",
     "BENCH=kube make bench",
     "BENCH=large make bench",
     "BENCH=production make bench",
     "BENCH=mesh make bench",
+    "BENCH=hollow make bench",
+    "BENCH=gossip make bench",
 ];
 
 /// The section at the top of the page, with the headline figures of the parts that run together.
@@ -110,6 +120,7 @@ fn main() {
     if let Some(what) = fleet::inside() {
         fleet::hand_over(&match what.as_str() {
             "agents" => agents::inside(),
+            "hollow" => hollow::inside(),
             _ => catalog::registering::inside(),
         });
         return;
@@ -132,8 +143,9 @@ fn main() {
     let about = page::describe(begun.elapsed(), programs);
     println!("{about}\n\n{}", table::render(&parts));
     // The page names the sizes.
-    let is_resized = [large::SIZE, mesh::SIZE]
+    let is_resized = [large::SIZE, mesh::SIZE, gossip::SIZES]
         .iter()
+        .chain(&hollow::SETTINGS)
         .any(|name| std::env::var_os(name).is_some());
     if let Some(section) = section(&part).filter(|_| !is_resized) {
         publish(section, &about, &parts);
@@ -182,6 +194,8 @@ fn section(part: &str) -> Option<&'static str> {
         "large" => Some(SECTIONS[3]),
         "production" => Some(SECTIONS[4]),
         "mesh" => Some(SECTIONS[5]),
+        "hollow" => Some(SECTIONS[6]),
+        "gossip" => Some(SECTIONS[7]),
         _ => None,
     }
 }

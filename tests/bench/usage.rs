@@ -116,6 +116,11 @@ pub(crate) fn memory(pid: u32) -> u64 {
     field(&read(&format!("/proc/{pid}/status")), "VmRSS:") * 1024
 }
 
+/// The most that [`memory`] has been.
+pub(crate) fn peak_memory(pid: u32) -> u64 {
+    field(&read(&format!("/proc/{pid}/status")), "VmHWM:") * 1024
+}
+
 /// The part of [`memory`] that the process shares with no other: heap and stacks, but no pages of files.
 pub(crate) fn private_memory(pid: u32) -> u64 {
     field(&read(&format!("/proc/{pid}/status")), "RssAnon:") * 1024
