@@ -7,16 +7,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::read::{Observation, Reader, Topic, Visibility};
 use crate::node::{Error, Node};
-use agent_env::Backoff;
-use agent_xds::Fact;
+use agent_env::{Backoff, with_jitter};
+use agent_xds::{Fact, Need};
 
 /// Pauses after a read that has failed.
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(3));
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), PAUSE_MAX);
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+
+/// The pause before the first certificate is this fraction of the wait so far, and at least so long. When many proxies
+/// start, the CA would be idle for seconds if their pauses doubled.
+const FIRST_LEAF_PAUSE_SHARE: u32 = 8;
+const FIRST_LEAF_PAUSE_MIN: Duration = Duration::from_millis(250);
 
 /// How long the configuration of a proxy waits for the first answer of another datacenter.
 const REMOTE_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -196,7 +202,7 @@ impl Watch {
     /// Publishes each new observation. While no server answers, the last one stays.
     async fn run(self: Arc<Self>) {
         let (mut reader, mut uses_registrant) = (self.new_reader(), false);
-        let (mut pauses, mut failures) = (PAUSES, 0);
+        let (mut pauses, mut failures, started) = (PAUSES, 0, Instant::now());
         while let Some(node) = self.reader() {
             let is_remote = self.topic.is_remote(&node.config().datacenter);
             let result = {
@@ -250,7 +256,15 @@ impl Watch {
             }
             // The token may be the cause, so the next attempt has that of another subscriber.
             lock(&self.state).reader += 1;
-            sleep(pauses.next_pause(&*node.env().random)).await;
+            let random = &*node.env().random;
+            let pause = match &*self.topic {
+                Topic::Need(Need::Leaf { .. }) if !self.has_answer() => {
+                    let pause = started.elapsed() / FIRST_LEAF_PAUSE_SHARE;
+                    with_jitter(pause.clamp(FIRST_LEAF_PAUSE_MIN, PAUSE_MAX), random)
+                }
+                _ => pauses.next_pause(random),
+            };
+            sleep(pause).await;
         }
     }
 
