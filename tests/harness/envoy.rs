@@ -133,6 +133,11 @@ impl Envoy {
             self.admin.get(path).map(|reply| reply.text())
         })
     }
+
+    /// Sends it a signal.
+    pub fn signal(&self, signal: rustix::process::Signal) {
+        self.process.signal(signal);
+    }
 }
 
 impl Deref for Envoy {

@@ -103,3 +103,10 @@ fn random_changes_fail_no_request_and_leave_nothing_behind() {
     let failed: Vec<u64> = (first..first + count).filter(fails).collect();
     assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
 }
+
+#[test]
+fn a_cluster_that_warms_gets_endpoints_although_it_has_a_host_name_by_now() {
+    if unless_consul("sends no endpoints then") {
+        assert_eq!(World::start(false).end_stream_while_a_cluster_warms(), 0);
+    }
+}

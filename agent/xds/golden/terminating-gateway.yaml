@@ -74,6 +74,12 @@ load_assignment:
             port_value: 443
 name: destination.192-0-2-1.bank.default.dc1.internal.td.consul
 outlier_detection: {}
+--- # Endpoints
+cluster_name: billing.default.dc1.internal.td.consul
+endpoints:
+- {}
+policy:
+  overprovisioning_factor: 1000000
 --- # Listener
 address:
   socket_address:

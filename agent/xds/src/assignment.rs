@@ -30,6 +30,9 @@ pub struct Assignment {
     pub(crate) worst: CheckStatus,
     /// If `instances` are mesh gateways: the service behind them. Without a healthy instance, they count as unhealthy.
     pub(crate) behind: Option<Box<Need>>,
+    /// Whether the cluster resolves host names instead. A proxy may still wait for the endpoints of an earlier version of
+    /// it, and reads no further cluster until it has them.
+    pub(crate) is_superseded: bool,
 }
 
 /// The resources that were made from one version of [`Instances`].
@@ -50,6 +53,7 @@ impl Assignment {
             network,
             worst: CheckStatus::Warning,
             behind: None,
+            is_superseded: false,
         }
     }
 
@@ -89,6 +93,11 @@ impl Assignment {
             (None, _) => Arc::new(Resource {
                 is_placeholder: true,
                 ..self.encode(cluster, &[], None)
+            }),
+            // Those with an IP address may be none, which must not replace what a proxy has.
+            (Some(found), _) if self.is_superseded => Arc::new(Resource {
+                is_placeholder: true,
+                ..self.encode(cluster, found, worst)
             }),
             (Some([one]), Some(worst)) => self.shared(cluster, one, worst),
             (Some(several), _) => Arc::new(self.encode(cluster, several, worst)),

@@ -150,7 +150,7 @@ impl Config {
                     let endpoints = endpoints.flatten().map(|one| (resource.name.clone(), one));
                     if endpoints
                         .as_ref()
-                        .is_some_and(|(_, one)| !one.is_known(view.facts))
+                        .is_some_and(|(_, one)| !one.is_superseded && !one.is_known(view.facts))
                     {
                         // The proxy may have this cluster with host names, and another version would lose its endpoints.
                         resource = Arc::new(Resource {

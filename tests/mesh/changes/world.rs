@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tests::{Api, Backend, Client, Envoy, Mesh, Random, eventually};
 
@@ -202,6 +203,35 @@ impl World {
             _ => start_client(&mut self.mesh, &self.server),
         };
         self.set_health("api-3", "passing");
+    }
+
+    /// Ends the stream of `edge` just after a cluster has lost its host name, which it has again on the next stream.
+    /// Returns how often `edge` was then left without endpoints.
+    pub(super) fn end_stream_while_a_cluster_warms(&mut self) -> u64 {
+        let wait_for = |world: &Self, id: &str| {
+            wait_until("the proxy has the cluster of this kind", || {
+                let dump =
+                    world.envoys[id].admin_text("/config_dump?resource=dynamic_active_clusters");
+                dump.contains("localhost") == world.has_host_name
+            });
+        };
+        self.traffic = Traffic::default();
+        self.change_host_name();
+        wait_for(self, "web");
+        wait_for(self, "edge");
+        self.envoys["edge"].signal(Signal::STOP);
+        self.change_host_name();
+        wait_for(self, "web");
+        self.mesh.cluster["B"].kill();
+        start_client(&mut self.mesh, &self.server);
+        self.change_host_name();
+        wait_for(self, "web");
+        let edge = &self.envoys["edge"];
+        edge.signal(Signal::CONT);
+        wait_until("it has got both versions", || {
+            edge.stat("^cluster_manager.cluster_modified$") >= 3
+        });
+        edge.stat("^cluster.*api.*update_empty$")
     }
 
     /// Compares each proxy with one that starts now. Both can listen on one port.

@@ -118,7 +118,7 @@ pub(crate) fn of_subset(all: Selection, subset: &Subset, network: Network) -> As
 
 impl Builder<'_> {
     /// Adds a cluster whose endpoints follow the catalog, unless there is one with its name.
-    pub(crate) fn add_cluster(&mut self, mut cluster: Value, assignment: Assignment) {
+    pub(crate) fn add_cluster(&mut self, mut cluster: Value, mut assignment: Assignment) {
         let name = cluster.text("name").to_owned();
         if self.has_cluster(&name) {
             return;
@@ -137,13 +137,14 @@ impl Builder<'_> {
                     Addresses::First
                 };
                 resolve_by_dns(&mut cluster, addresses);
+                assignment.is_superseded = true;
             }
             None => {
                 cluster["type"] = "EDS".into();
                 cluster["eds_cluster_config"] = json!({"eds_config": self.source()});
-                self.assignments.insert(name, assignment);
             }
         }
+        self.assignments.insert(name, assignment);
         self.add(Kind::Cluster, cluster);
     }
 
@@ -157,6 +158,7 @@ impl Builder<'_> {
             network: self.network(datacenter),
             worst: CheckStatus::Warning,
             behind: None,
+            is_superseded: false,
         }
     }
 

@@ -132,7 +132,14 @@ fn host_names_are_resolved_by_envoy() {
             .to_string()
             .contains("lb.example")
     );
-    assert!(served.names(Kind::Endpoints).is_empty());
+    let endpoints = served
+        .encoded
+        .iter()
+        .filter(|one| one.kind == Kind::Endpoints);
+    assert_eq!(
+        Vec::from_iter(endpoints.map(|one| one.is_placeholder)),
+        [true]
+    );
 }
 
 #[test]
