@@ -22,7 +22,7 @@ use agent_state::{Stamped, Store};
 const RESERVED_BYTES: u64 = 64 << 20;
 
 /// A restore holds the old state, the snapshot twice, and the new state. The allocator returns what the one before has
-/// freed only after a while: measured, a series of restores takes 5.3 times the quota.
+/// freed only after a while: measured, a series of restores takes 5 to 6 times the quota.
 const COPIES: u64 = 6;
 
 /// The quota of a server with hardly any memory.
