@@ -110,6 +110,7 @@ impl Http {
 }
 
 /// A connection for many requests.
+#[derive(Debug)]
 pub struct Connection {
     stream: BufReader<TcpStream>,
     host: SocketAddr,
@@ -152,6 +153,15 @@ impl Connection {
         body: &[u8],
     ) -> io::Result<Reply> {
         self.send(method, path, Some(content_type), body)?;
+        self.reply()
+    }
+
+    /// Waits up to `limit` for the response to a request that has timed out.
+    ///
+    /// # Errors
+    /// As [`Http::request`].
+    pub fn late_reply(&mut self, limit: Duration) -> io::Result<Reply> {
+        self.stream.get_ref().set_read_timeout(Some(limit))?;
         self.reply()
     }
 

@@ -1,3 +1,4 @@
+use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -5,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::{Kube, wait_for};
-use crate::http::Connection;
+use crate::http::{Connection, Reply};
 
 /// Time limit for a write. After it the outcome is unknown.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,24 +29,41 @@ struct Shared {
     acknowledged: Mutex<Vec<usize>>,
 }
 
-/// Sends one write over the open connection, or over a new one. Returns the answer if it is not `true`. The connection
-/// is closed after an error.
+/// A write that was not acknowledged.
+pub(super) struct Failure {
+    /// The error, or the answer.
+    pub(super) why: String,
+    /// The connection of a write that has timed out, on which a response may still arrive.
+    pub(super) waiting: Option<Connection>,
+}
+
+/// Sends one write over the open connection, or over a new one. The connection is not used again after an error.
 pub(super) fn write(
     connection: &mut Option<Connection>,
     address: SocketAddr,
     path: &str,
     value: &str,
     limit: Duration,
-) -> Result<(), String> {
+) -> Result<(), Failure> {
     let open = match connection.take() {
         Some(open) => Ok(open),
         None => Connection::open(address, limit),
     };
+    let mut waiting = None;
     let reply = open.and_then(|mut open| {
-        let reply = open.request("PUT", path, value.as_bytes())?;
-        *connection = Some(open);
-        Ok(reply)
+        let reply = open.request("PUT", path, value.as_bytes());
+        match &reply {
+            Ok(_) => *connection = Some(open),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => waiting = Some(open),
+            Err(_) => {}
+        }
+        reply
     });
+    acknowledgement(reply).map_err(|why| Failure { why, waiting })
+}
+
+/// The error, or the answer, unless that is `true`.
+pub(super) fn acknowledgement(reply: io::Result<Reply>) -> Result<(), String> {
     match reply {
         Ok(reply) if reply.status == 200 && reply.text().trim() == "true" => Ok(()),
         Ok(reply) => Err(format!("{}: {}", reply.status, reply.text())),

@@ -4,24 +4,25 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::load::write;
+use super::load::{acknowledgement, write};
 use super::test_env::is_ready;
 use super::watch::Event;
 use super::{Kube, wait_for};
+use crate::{Connection, DEADLINE};
 
 /// How much later than a change of a pod its watch event may arrive.
 const WATCH_DELAY: Duration = Duration::from_secs(5);
 
-/// Time limit for a write. A write to a pod whose address is gone gets no answer. With a limit longer than the
-/// replacement of two servers, all writers could wait at once, and the test would see a gap although writes are
-/// accepted.
+/// Time after which a writer goes on with its next write. A write to a pod whose address is gone gets no answer. With a
+/// limit longer than the replacement of two servers, all writers could wait at once, and the test would see a gap although
+/// writes are accepted.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause between two writes of one writer.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// One write and its outcome.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Attempt {
     /// Ordinal of the server that it was sent to.
     pub server: usize,
@@ -33,6 +34,18 @@ pub struct Attempt {
     pub ended: Instant,
     /// The error, or the answer if it was not `true`; `None` if the write was acknowledged.
     pub failure: Option<String>,
+    /// The connection of a write that has timed out.
+    waiting: Mutex<Option<Connection>>,
+}
+
+impl Attempt {
+    /// Why the write has failed. Waits for the response to one that has timed out, which may only be slow.
+    fn final_failure(&self) -> Option<String> {
+        match self.waiting.lock().expect("no panic").take() {
+            Some(mut connection) => acknowledgement(connection.late_reply(DEADLINE)).err(),
+            None => self.failure.clone(),
+        }
+    }
 }
 
 /// One writer for each server. A writer never uses another server, so that a failed write shows which server failed and
@@ -88,12 +101,14 @@ impl Writers {
                     if failure.is_none() {
                         acknowledged.fetch_add(1, Ordering::Relaxed);
                     }
+                    let (failure, waiting) = failure.map(|one| (one.why, one.waiting)).unzip();
                     attempts.lock().expect("no panic").push(Attempt {
                         server,
                         key,
                         begun,
                         ended: Instant::now(),
                         failure,
+                        waiting: Mutex::new(waiting.flatten()),
                     });
                     std::thread::sleep(PAUSE);
                 }
@@ -182,13 +197,13 @@ pub fn longest_gap(attempts: &[Attempt]) -> Duration {
     gaps.max().unwrap_or_default()
 }
 
-/// Failed writes to servers that were available all the time. `outages` is the result of [`outages`].
+/// Failed writes to servers that were available all the time, with their errors. `outages` is the result of [`outages`].
 ///
 /// One write may have an unknown outcome: a starved follower can send it to a leader that has handed over and is exiting.
 pub fn unexpected_failures<'a>(
     attempts: &'a [Attempt],
     outages: &BTreeMap<usize, Vec<(Instant, Instant)>>,
-) -> Vec<&'a Attempt> {
+) -> Vec<(&'a Attempt, String)> {
     let excused = |attempt: &Attempt| {
         let times = outages.get(&attempt.server).into_iter().flatten();
         times.into_iter().any(|(from, to)| {
@@ -197,10 +212,10 @@ pub fn unexpected_failures<'a>(
     };
     let mut failed: Vec<_> = attempts
         .iter()
-        .filter(|attempt| attempt.failure.is_some() && !excused(attempt))
+        .filter(|attempt| !excused(attempt))
+        .filter_map(|attempt| Some((attempt, attempt.final_failure()?)))
         .collect();
-    let is_unknown = |why: &String| why.contains("the outcome of the request is unknown");
-    if matches!(failed[..], [only] if only.failure.as_ref().is_some_and(is_unknown)) {
+    if matches!(&failed[..], [(_, why)] if why.contains("the outcome of the request is unknown")) {
         failed.clear();
     }
     failed
@@ -228,4 +243,43 @@ pub fn outages(events: &[Event], cluster: &str) -> BTreeMap<usize, Vec<(Instant,
     }
     assert!(since.is_empty(), "not ready again: {since:?}");
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// A write that gets this response after its time limit.
+    fn answered_late(response: &str) -> Attempt {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("bound");
+        let limit = Duration::from_millis(100);
+        let failure = write(&mut None, address, "/", "", limit).expect_err("a timeout");
+        let (mut stream, _) = listener.accept().expect("the connection");
+        // With unread input, closing would reset the connection.
+        assert_ne!(stream.read(&mut [0; 1024]).expect("the request"), 0);
+        stream.write_all(response.as_bytes()).expect("sent");
+        Attempt {
+            server: 0,
+            key: String::new(),
+            begun: Instant::now(),
+            ended: Instant::now(),
+            failure: Some(failure.why),
+            waiting: Mutex::new(failure.waiting),
+        }
+    }
+
+    #[test]
+    fn a_write_that_has_timed_out_is_judged_by_its_late_response() {
+        let attempts = [
+            answered_late("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntrue"),
+            answered_late("HTTP/1.1 500 X\r\nContent-Length: 9\r\n\r\nno leader"),
+        ];
+        let failed = unexpected_failures(&attempts, &BTreeMap::new());
+        let errors: Vec<_> = failed.into_iter().map(|(_, why)| why).collect();
+        assert_eq!(errors, ["500: no leader"]);
+    }
 }
