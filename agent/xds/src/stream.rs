@@ -189,14 +189,24 @@ impl Stream {
     fn are_references_current(&self) -> bool {
         let listeners = self.of(Kind::Listener);
         let parts = [Kind::Listener, Kind::Route, Kind::Secret];
-        // On a new stream, the first request of a type may still be on its way. It precedes every reply.
-        let is_known =
-            |of: &Subscription| of.is_started || of.slots().is_empty() || self.has_replied;
         let mut parts = parts.into_iter().map(|kind| self.of(kind));
         listeners.is_started
             && listeners.unwanted().next().is_none()
             && !self.of(Kind::Cluster).keeps_old_version()
-            && parts.all(|part| is_known(part) && part.is_applied())
+            && parts.all(|part| self.is_known(part) && part.is_applied())
+    }
+
+    /// Whether the proxy's subscriptions of a type are known. On a new stream, the first request of a type may still be on
+    /// its way. It precedes every reply.
+    fn is_known(&self, subscription: &Subscription) -> bool {
+        subscription.is_started || subscription.slots().is_empty() || self.has_replied
+    }
+
+    /// Whether a new listener could start with a stale route. A filter chain that drains keeps its route subscribed, so
+    /// a listener that names this route again does not wait for it.
+    fn may_have_stale_route(&self) -> bool {
+        let routes = self.of(Kind::Route);
+        !self.is_known(routes) || routes.unsent().any(|(slot, _)| slot.is_stale)
     }
 
     fn respond(&mut self, kind: Kind) -> Option<DeltaDiscoveryResponse> {
@@ -231,6 +241,11 @@ impl Stream {
                 });
                 removed.retain(|name| backlog.follows(&subscription.slots()[name]));
                 is_due &= backlog.is_empty() && !self.of(Kind::Cluster).awaits_first_response();
+                if kind == Kind::Listener && !unsent.is_empty() && self.may_have_stale_route() {
+                    unsent.retain(|(slot, one)| one.has_intentions && is_needed(slot));
+                    // If nothing else is sent, an empty response brings the reply.
+                    is_due = self.responses == 0 && !self.is_known(self.of(Kind::Route));
+                }
             }
             Kind::Endpoints | Kind::Secret => {}
         }

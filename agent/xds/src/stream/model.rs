@@ -52,6 +52,7 @@ enum Event {
     /// The next request reaches the stream.
     Request,
     Resolve,
+    EndDrains,
     /// All messages arrive.
     Quiet,
     RetryRejected,
@@ -129,6 +130,8 @@ struct Run {
     /// The clusters for which nothing is promised: Envoy has rejected them, or asked a new stream for unknown endpoints.
     excused: BTreeSet<String>,
     has_reconnected: bool,
+    /// Whether a route has had a flaw. Filter chains drain no more then: a rejected route cannot replace theirs.
+    had_flawed_route: bool,
 }
 
 impl Run {
@@ -140,6 +143,7 @@ impl Run {
             responses: VecDeque::new(),
             excused: BTreeSet::new(),
             has_reconnected: false,
+            had_flawed_route: false,
         };
         run.apply(Event::Restart);
         run
@@ -154,6 +158,7 @@ impl Run {
                 if kind == Cluster && body.flaw.is_some() {
                     self.excused.insert(name.clone());
                 }
+                self.had_flawed_route |= kind == Route && body.flaw.is_some();
                 Arc::new(Resource {
                     is_aggregate: kind == Cluster && body.discovery.is_none(),
                     ..Resource::from_bytes(kind, &name, serde_json::to_vec(&body).unwrap())
@@ -191,6 +196,9 @@ impl Run {
                             in_use.filter(|name| response.removed_resources.contains(name));
                         self.excused.extend(unknown);
                     }
+                    if self.had_flawed_route {
+                        self.envoy.end_drains();
+                    }
                     self.envoy.receive(response);
                 }
             }
@@ -200,6 +208,7 @@ impl Run {
                 }
             }
             Event::Resolve => self.envoy.resolve(),
+            Event::EndDrains => self.envoy.end_drains(),
             Event::Quiet => self.deliver_all(),
             Event::RetryRejected => self.stream.retry_rejected(),
             Event::Reconnect if self.envoy.has_unreported => {}
@@ -269,6 +278,8 @@ impl Run {
             self.envoy.time_out();
             self.deliver_all();
         }
+        self.apply(Event::EndDrains);
+        self.deliver_all();
         let (envoy, wanted) = (&self.envoy, self.mesh.resources());
         assert!(envoy.is_running, "Envoy has not started");
         assert_eq!(envoy.unanswered, BTreeSet::new());
@@ -346,6 +357,7 @@ fn story(flawed_percent: u32, reconnects: u32) -> impl Strategy<Value = (Mesh, V
         15 => Just(Event::Response),
         15 => Just(Event::Request),
         3 => Just(Event::Resolve),
+        1 => Just(Event::EndDrains),
         3 => Just(Event::Quiet),
         1 => Just(Event::RetryRejected),
         1 => Just(Event::Restart),
@@ -370,6 +382,41 @@ fn check((mesh, events): (Mesh, Vec<Event>)) {
     (run.mesh.services.iter_mut()).for_each(|service| service.flaw = None);
     run.configure();
     run.assert_converges();
+}
+
+#[test]
+fn a_listener_that_returns_does_not_run_the_route_of_its_draining_predecessor() {
+    let upstream = |service, is_http| {
+        Some(Upstream {
+            service,
+            is_http,
+            revision: 0,
+            certificate: None,
+            flaws: [None; 2],
+        })
+    };
+    for discovery in [Discovery::Eds, Discovery::Dns] {
+        for between in [Event::Quiet, Event::Reconnect] {
+            let service = || Service {
+                targets: vec![discovery],
+                revision: 0,
+                instances: 0,
+                flaw: None,
+            };
+            let mesh = Mesh {
+                upstreams: [upstream(0, true), None],
+                services: [service(), service()],
+            };
+            let events = vec![
+                Event::Quiet,
+                Event::SetUpstream(0, upstream(1, false)),
+                Event::Quiet,
+                between,
+                Event::SetUpstream(0, upstream(1, true)),
+            ];
+            check((mesh, events));
+        }
+    }
 }
 
 proptest! {

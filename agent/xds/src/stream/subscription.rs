@@ -59,6 +59,8 @@ pub(super) struct Slot {
     /// Whether it is a cluster of an earlier stream. This one knows neither its members nor its endpoints, so everything
     /// waits for its first change.
     is_inherited: bool,
+    /// Whether the proxy may hold a version whose clusters are gone: it was unwanted meanwhile, or is of an earlier stream.
+    pub(super) is_stale: bool,
     /// Whether the proxy has accepted some version on this stream.
     is_accepted: bool,
     /// Of a secret with a fallback: the version that the proxy has accepted last. It is tried before the fallback.
@@ -123,7 +125,7 @@ impl Slot {
         if self.wanted.is_some() {
             self.record_change(generation);
         }
-        (self.wanted, self.trouble) = (None, None);
+        (self.wanted, self.trouble, self.is_stale) = (None, None, true);
     }
 
     fn record_change(&mut self, generation: u64) {
@@ -301,7 +303,8 @@ impl Subscription {
     pub(super) fn send(&mut self, batch: Batch) {
         let since = batch.resources.iter().map(|resource| {
             let slot = self.slot(&resource.name);
-            (slot.sent, slot.is_inherited) = (Some(resource.version), false);
+            slot.sent = Some(resource.version);
+            (slot.is_inherited, slot.is_stale) = (false, false);
             slot.behind_since
         });
         self.in_flight_since = since.min().unwrap_or(0);
@@ -359,6 +362,7 @@ impl Subscription {
                 if kind == Kind::Cluster {
                     (slot.is_inherited, slot.behind_since) = (true, 0);
                 }
+                slot.is_stale = true;
                 slot.sent = Some(match kind {
                     // The proxy may have a cluster that waits for them.
                     Kind::Endpoints => OUTDATED,

@@ -56,6 +56,8 @@ pub(super) struct Envoy {
     pub(super) is_running: bool,
     /// Whether it has applied a part of a rejected response. It cannot tell the next stream about that.
     pub(super) has_unreported: bool,
+    /// The routes of filter chains that drain. They stay subscribed, and a new listener is warm with their old content.
+    draining: BTreeSet<String>,
     has_clusters: bool,
     subscribed: BTreeSet<(Kind, String)>,
     /// Of accepted responses.
@@ -123,6 +125,12 @@ impl Envoy {
         self.settle();
     }
 
+    /// Removes the filter chains that drain.
+    pub(super) fn end_drains(&mut self) {
+        self.draining.clear();
+        self.settle();
+    }
+
     /// Lets replaced clusters that get no response go on with the endpoints of their predecessors.
     pub(super) fn time_out(&mut self) {
         for ((_, name), cluster) in &mut self.warming {
@@ -156,7 +164,8 @@ impl Envoy {
     }
 
     fn remove(&mut self, key: (Kind, String), is_accepted: bool) {
-        self.active.remove(&key);
+        let old = self.active.remove(&key);
+        self.draining.extend(old.and_then(|old| old.body.route));
         self.warming.remove(&key);
         self.unanswered.remove(&key);
         if is_accepted {
@@ -189,7 +198,10 @@ impl Envoy {
         let warm = self.warming.extract_if(.., |_, one| {
             !one.is_resolving && has(Route, &one.body.route) && has(Secret, &one.body.secret)
         });
-        self.active.extend(warm);
+        for (key, one) in warm {
+            let old = self.active.insert(key, one);
+            self.draining.extend(old.and_then(|old| old.body.route));
+        }
         let is_warming = self.warming.keys().any(|(kind, _)| *kind == Cluster);
         // Requests for clusters are paused while one warms, but not during the start.
         let is_paused = is_warming && self.is_running;
@@ -218,7 +230,8 @@ impl Envoy {
         // At the start, clusters with EDS wait for all others.
         let is_first = |one: &Instance| one.body.discovery == Some(Discovery::Dns);
         let asks_for_endpoints = self.is_running || !self.warming.values().any(is_first);
-        let mut needed = BTreeSet::new();
+        let mut needed =
+            BTreeSet::from_iter(self.draining.iter().map(|name| (Route, name.clone())));
         for ((_, name), one) in self.active.iter().chain(&self.warming) {
             if one.body.discovery == Some(Discovery::Eds) && asks_for_endpoints {
                 needed.insert((Endpoints, name.clone()));
