@@ -236,6 +236,12 @@ pub enum JoinError {
         /// The violation.
         reason: String,
     },
+    /// The other side has accepted the connection, as the kernel does for a frozen process, too.
+    #[error("{address} sent no response within {} s", sync::DEADLINE.as_secs())]
+    Timeout {
+        /// The resolved address.
+        address: SocketAddr,
+    },
     /// This agent is not a member of that pool.
     #[error("{0}")]
     NoPool(&'static str),
@@ -338,7 +344,7 @@ impl Gossip {
         self.shared.changes.subscribe()
     }
 
-    /// Changes with [`Gossip::servers`].
+    /// Changes with [`Gossip::servers`], and with the generation of this node.
     pub fn watch_servers(&self) -> watch::Receiver<()> {
         self.shared.server_changes.subscribe()
     }

@@ -183,7 +183,7 @@ async fn exchange_frames(
     };
     timeout(DEADLINE, exchange)
         .await
-        .unwrap_or(Err(StreamError::Deadline))
+        .map_err(|_| JoinError::Timeout { address: addr })?
         .map_err(|e: StreamError| JoinError::Protocol {
             address: addr,
             reason: e.to_string(),

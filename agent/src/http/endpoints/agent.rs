@@ -155,6 +155,7 @@ pub(crate) async fn join<A: Api>(
             JoinError::Resolve { address, .. } => address.clone(),
             JoinError::Connect { address, .. }
             | JoinError::Protocol { address, .. }
+            | JoinError::Timeout { address }
             | JoinError::OtherCluster { address, .. }
             | JoinError::Refused { address, .. } => address.to_string(),
         };

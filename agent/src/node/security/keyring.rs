@@ -46,14 +46,14 @@ impl PoolKeys {
         pool
     }
 
-    /// Why an operation must not be applied to this pool, judged by its members' current keys.
+    /// Why an operation must not be applied to this pool, judged by the keys of the members that have answered.
     fn refusal(&self, op: &KeyringOp) -> Option<String> {
         let has =
             |keys: &BTreeMap<String, usize>, key: &str| keys.get(key.trim()).copied().unwrap_or(0);
         match op {
             KeyringOp::List | KeyringOp::Install(_) => None,
             KeyringOp::Use(key) => {
-                let lacking = self.nodes - has(&self.keys, &key.0);
+                let lacking = self.nodes - self.errors.len() - has(&self.keys, &key.0);
                 (lacking > 0).then(|| {
                     format!(
                         "Requested key is not in the keyring of {lacking} nodes: install it first"
@@ -73,7 +73,7 @@ impl PoolKeys {
 impl Node {
     /// Lists or changes the keys of all members of all pools; with `own_only`, in this datacenter only.
     ///
-    /// All members are asked for their keys first, and nothing is changed if one of them cannot apply the change.
+    /// Before a key is used or removed, all members are asked for their keys, and nothing is changed if one could not follow.
     /// Members that did not answer are listed in the result.
     ///
     /// # Errors
@@ -189,10 +189,11 @@ mod tests {
             [
                 ("a".to_owned(), ring(&["old", "new"])),
                 ("b".to_owned(), ring(&["old"])),
+                ("c".to_owned(), Err("no response".to_owned())),
             ],
         );
         assert_eq!((pool.keys["old"], pool.keys["new"]), (2, 1));
-        assert_eq!((pool.primary["old"], pool.nodes), (2, 2));
+        assert_eq!((pool.primary["old"], pool.nodes), (2, 3));
         let op = |op: fn(KeyText) -> KeyringOp, key: &str| op(KeyText(key.to_owned()));
         assert!(pool.refusal(&op(KeyringOp::Use, "new")).is_some());
         assert!(pool.refusal(&op(KeyringOp::Use, "old")).is_none());
