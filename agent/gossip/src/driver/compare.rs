@@ -135,7 +135,9 @@ impl Driver {
         let to = Some(request.hello.identity.id);
         if let Some(Paging::Page(page)) = &request.paging {
             let members = self.members_between(page.first, page.last);
-            let (page, ids) = page.respond(self.hashes(&members), self.settings.page_size());
+            let (mut page, ids) = page.respond(self.hashes(&members), self.settings.page_size());
+            let own = self.own_hash();
+            page.hashes.retain(|hash| *hash != own);
             let response = self.exchange_with(to, self.entries_of(members, ids));
             return response.with_paging(Paging::Page(page));
         }
@@ -246,12 +248,16 @@ impl Driver {
     fn digest(&self) -> Digest {
         // In the order of the ids, because their metadata is stored in that order.
         let others = self.members_between(Uuid::nil(), Uuid::max());
-        let own = self.own_entry().member;
-        let own = digest_of(&own, &self.metadata.lock());
+        let own = self.own_hash();
         Digest {
             states: sum(self.hashes(&others).map(|(_, hash)| hash)).wrapping_add(own),
             events: self.event_digest(),
         }
+    }
+
+    fn own_hash(&self) -> u64 {
+        let own = self.own_entry().member;
+        digest_of(&own, &self.metadata.lock())
     }
 
     fn event_digest(&self) -> u64 {

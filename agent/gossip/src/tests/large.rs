@@ -4,9 +4,9 @@ use foca::State;
 
 use super::partition::{faulty_pool, wait_until_all_alive};
 use super::*;
-use crate::codec::{Entry, Exchange};
+use crate::codec::{Digest, Entry, Exchange};
 use crate::identity::Identity;
-use crate::pages::Paging;
+use crate::pages::{Page, Paging};
 use crate::record::Record;
 
 /// More than one page.
@@ -45,10 +45,18 @@ async fn request(
     entries: Vec<Entry>,
     paging: Option<Paging>,
 ) -> Exchange {
-    let sender = entry(4711, State::Alive).member.id().clone();
-    let mut request = Exchange::new(1, sender, None, &peer.settings.pool);
+    let mut request = empty_request(peer);
     request.entries = entries;
     let request = paging.into_iter().fold(request, Exchange::with_paging);
+    send(peer, kind, request).await
+}
+
+fn empty_request(peer: &Peer) -> Exchange {
+    let sender = entry(4711, State::Alive).member.id().clone();
+    Exchange::new(1, sender, None, &peer.settings.pool)
+}
+
+async fn send(peer: &Peer, kind: FrameKind, request: Exchange) -> Exchange {
     let (env, address) = (Env::real(), peer.settings.advertise);
     let answer = sync::exchange(&env, &peer.gossip.shared, address, kind, &request).await;
     answer.expect("an answer")
@@ -63,6 +71,31 @@ async fn a_join_brings_a_sample_unless_the_other_side_cannot_fetch_the_rest() {
     assert_eq!(new.paging, Some(Paging::Partial));
     let old = request(&peers[1], FrameKind::Join, Vec::new(), None).await;
     assert_eq!((old.entries.len(), old.paging), (NAMES.len(), None));
+}
+
+#[tokio::test]
+async fn the_response_to_a_page_does_not_ask_for_the_own_entry() {
+    let peer = Peer::with("A", large).await;
+    let (states, events) = (0, 0);
+    let comparison = Exchange {
+        digest: Some(Digest { states, events }),
+        ..empty_request(&peer)
+    };
+    // The digest of a list with one entry is the hash of that entry.
+    let own = send(&peer, FrameKind::Sync, comparison.clone())
+        .await
+        .digest;
+    let page = |hashes| {
+        let (first, last) = (Uuid::nil(), Uuid::max());
+        Paging::Page(Page {
+            first,
+            last,
+            hashes,
+        })
+    };
+    let request = comparison.with_paging(page(vec![own.unwrap().states, 7]));
+    let response = send(&peer, FrameKind::Sync, request).await;
+    assert_eq!(response.paging, Some(page(vec![7])));
 }
 
 #[tokio::test]
