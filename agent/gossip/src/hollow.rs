@@ -27,7 +27,7 @@ use super::record::Record;
 use super::start::{Links, start_through};
 use super::swim::{Size, config};
 use super::sync::DEADLINE;
-use super::{Gossip, Member, Settings, StartError, Status};
+use super::{Gossip, Settings, StartError, Status};
 use agent_env::Env;
 
 /// Most streams that all hollow members serve at the same time. Those to a dead member stay open, as if unanswered.
@@ -98,14 +98,7 @@ impl HollowPool {
     /// Starts a member. It can join and die, but neither leave nor change its tags.
     pub fn add(&self, env: Env, settings: Settings) -> Gossip {
         let identity = settings.identity(env.clock.unix_ms());
-        let local = Arc::new(ArcSwap::from_pointee(Member {
-            name: settings.name.clone(),
-            id: settings.id,
-            addr: settings.advertise,
-            generation: identity.generation,
-            status: Status::Alive,
-            tags: settings.tags.clone(),
-        }));
+        let local = Arc::new(ArcSwap::from_pointee(settings.member(identity.generation)));
         let record = Record {
             generation: identity.generation,
             version: 0,

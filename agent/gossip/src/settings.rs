@@ -7,9 +7,9 @@ use std::time::Duration;
 use agent_types::cidr::Cidr;
 use uuid::Uuid;
 
-use super::Tags;
 use super::encryption::Encryption;
 use super::identity::Identity;
+use super::{Member, Status, Tags};
 
 /// Default of [`Settings::events`].
 const EVENTS: usize = 1024;
@@ -133,6 +133,18 @@ impl Settings {
     /// This node in `generation`.
     pub(crate) fn identity(&self, generation: u64) -> Identity {
         Identity::new(self.id, &self.name, self.advertise, generation)
+    }
+
+    /// This node as a living member in `generation`.
+    pub(crate) fn member(&self, generation: u64) -> Member {
+        Member {
+            name: self.name.clone(),
+            id: self.id,
+            addr: self.advertise,
+            generation,
+            status: Status::Alive,
+            tags: self.tags.clone(),
+        }
     }
 
     /// Consul's parameters for the WAN pool of all servers; `name` is `NODE.DATACENTER`.

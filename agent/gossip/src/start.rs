@@ -12,7 +12,7 @@ use super::driver::{Command, Driver, Parts};
 use super::encryption::{EncryptedSocket, Sealer};
 use super::known_servers::KnownServers;
 use super::snapshot::{self, Snapshot, Writer};
-use super::{Gossip, Member, Settings, Shared, StartError, Status, codec, sync};
+use super::{Gossip, Settings, Shared, StartError, codec, sync};
 use agent_env::{Datagrams, Env, Listener, Shortage, write_atomic};
 
 /// Most commands that wait for the driver. It handles one within microseconds, so a longer queue would only hide an
@@ -67,14 +67,7 @@ pub(crate) async fn start_through(
     }
     let settings = Arc::new(settings);
     let identity = settings.identity(snapshot.generation);
-    let local = Member {
-        name: settings.name.clone(),
-        id: settings.id,
-        addr: settings.advertise,
-        generation: identity.generation,
-        status: Status::Alive,
-        tags: settings.tags.clone(),
-    };
+    let local = settings.member(identity.generation);
     let shared = Arc::new(Shared::new(local, settings.events, sealer.clone()));
     let socket = match sealer {
         None => socket,

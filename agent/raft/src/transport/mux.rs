@@ -43,7 +43,7 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
 const BUFFER_BYTES: usize = 16 << 10;
 
 /// A server reads the first requests of a connection through a small buffer. Thousands of clients make hardly more.
-const FIRST_REQUESTS: u32 = 64;
+const FIRST_REQUESTS: u64 = 64;
 const FIRST_BUFFER_BYTES: usize = 512;
 
 /// Bytes of a request before its body.
@@ -355,18 +355,16 @@ async fn serve_requests<H: Handler>(
     tasks: &mut JoinSet<u64>,
 ) -> Result<(), Error> {
     let mut read = BufReader::with_capacity(FIRST_BUFFER_BYTES, read);
-    let mut small_reads = Some(FIRST_REQUESTS);
+    let (mut requests, mut is_enlarged) = (0_u64, false);
     // Tasks by call number, until their end is noticed below.
     let mut running: BTreeMap<u64, AbortHandle> = BTreeMap::new();
     let (violation, mut violations) = mpsc::channel(1);
     loop {
-        small_reads = small_reads.map(|left| left.saturating_sub(1));
-        if small_reads
-            .take_if(|left| *left == 0 && read.buffer().is_empty())
-            .is_some()
-        {
+        if !is_enlarged && requests >= FIRST_REQUESTS && read.buffer().is_empty() {
             read = BufReader::with_capacity(BUFFER_BYTES, read.into_inner());
+            is_enlarged = true;
         }
+        requests += 1;
         let frame = tokio::select! {
             frame = read_frame(&mut read) => frame.map_err(Error::Lost)?,
             // A partly read frame is lost, which does not matter: the connection ends.
