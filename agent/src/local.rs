@@ -85,9 +85,10 @@ pub trait Servers: Send + Sync + 'static {
     fn nodes(&self) -> usize;
     /// Whether a server is known, which may have a leader soon.
     fn are_known(&self) -> bool;
-    /// Id and generation of each server that is alive. The generation is new after a restart.
+    /// Id and generation of this node, and of each server that is alive. The generation is new after a restart, and after a
+    /// member was declared failed.
     fn alive(&self) -> BTreeSet<(Uuid, u64)>;
-    /// Waits until further servers may be available, or other ones are alive.
+    /// Waits until further servers may be available, or [`Servers::alive`] may have changed.
     fn servers_changed(&self) -> BoxFuture<'_, ()>;
 }
 

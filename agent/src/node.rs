@@ -16,7 +16,6 @@ mod tests;
 mod top;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -120,8 +119,7 @@ struct Inner {
     /// What the watchdog has found stuck.
     stuck: arc_swap::ArcSwapOption<String>,
     server: Option<Server>,
-    /// Address at which a client last reached the leader.
-    leader_hint: std::sync::Mutex<Option<SocketAddr>>,
+    leader_hint: route::LeaderHint,
     phase: watch::Sender<Phase>,
     /// Whether the process stays after its leave.
     lingers: std::sync::atomic::AtomicBool,

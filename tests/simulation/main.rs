@@ -38,6 +38,7 @@
 mod sweep;
 
 mod api;
+mod client_agents;
 mod clients;
 mod clocks;
 mod cluster;
@@ -84,6 +85,14 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("all_servers_leave", leaves::all_servers_leave),
     ("leave_after_crash", leaves::leave_after_crash),
     ("leader_stops", leaves::leader_stops),
+    (
+        "removed_client_returns",
+        client_agents::removed_client_returns,
+    ),
+    (
+        "client_follows_new_leader",
+        client_agents::client_follows_new_leader,
+    ),
     (
         "second_bootstrap_server",
         scenarios::second_bootstrap_server,

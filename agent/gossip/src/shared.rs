@@ -110,16 +110,16 @@ impl Shared {
     /// Publishes the member list after these events, then sends the events.
     pub(super) fn publish(&self, members: &MemberList, own: Uuid, new_events: Vec<Event>) {
         let before = self.members.swap(Arc::new(members.clone()));
-        if let Some(local) = members.get(own) {
-            self.local.store(local.clone());
-        }
+        let has_returned = members
+            .get(own)
+            .is_some_and(|local| self.local.swap(local.clone()).generation != local.generation);
         for event in new_events {
             event.log();
             // There may be no receivers.
             let _ = self.events.send(event);
         }
         self.changes.send_modify(|count| *count += 1);
-        if !Arc::ptr_eq(before.servers(), members.servers()) {
+        if has_returned || !Arc::ptr_eq(before.servers(), members.servers()) {
             self.server_changes.send_replace(());
         }
     }

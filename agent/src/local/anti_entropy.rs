@@ -146,16 +146,16 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
             () = stop.cancelled() => return,
             () = tokio::time::sleep_until(full_sync_at) => {}
             _ = version.changed() => {}
-            // It may have lost its data.
-            () = new_server(&*servers, &mut known) => {
+            // The server may have lost its data, or this node was removed from the catalog while it was taken for dead.
+            () = new_generation(&*servers, &mut known) => {
                 full_sync_at = full_sync_at.min(Instant::now() + stagger(&*servers, &*random));
             }
         }
     }
 }
 
-/// Waits until a server is alive that is not in `known`, and updates `known`.
-async fn new_server(servers: &dyn Servers, known: &mut BTreeSet<(Uuid, u64)>) {
+/// Waits until a server or this node is alive in a generation that is not in `known`, and updates `known`.
+async fn new_generation(servers: &dyn Servers, known: &mut BTreeSet<(Uuid, u64)>) {
     loop {
         // Subscribes before it looks, or a change in between would be lost.
         let changed = servers.servers_changed();

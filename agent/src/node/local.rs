@@ -128,6 +128,7 @@ impl Servers for Node {
         let servers = members.iter().filter(|m| server_addr(m).is_some());
         servers
             .filter(|m| m.status == Status::Alive)
+            .chain([&self.inner.gossip.local()])
             .map(|m| (m.id, m.generation))
             .collect()
     }

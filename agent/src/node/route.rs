@@ -24,6 +24,7 @@ mod cache;
 mod cut_off;
 mod forwarded;
 pub(super) mod found;
+mod leader_hint;
 pub(super) mod listen;
 mod local_shortage;
 mod read;
@@ -36,6 +37,7 @@ mod stale;
 pub use cache::CacheControl;
 pub(super) use cut_off::{LeaderlessSince, watch_leader_contact};
 pub(super) use forwarded::ForwardedReads;
+pub(super) use leader_hint::LeaderHint;
 pub(super) use read_index::ReadIndexes;
 
 /// Timeout of a proposal.
@@ -337,42 +339,14 @@ impl Node {
     }
 
     async fn ask_leader(&self, request: &Request, deadline: Instant) -> Response {
-        let leader = match &self.inner.server {
-            Some(server) => server.leader_address(),
-            None => match self.hint() {
-                Some(leader) => Some(leader),
-                None => {
-                    let by = deadline.min(Instant::now() + CALL_TIMEOUT);
-                    self.leader_address_by(by).await
-                }
-            },
+        let Some(server) = &self.inner.server else {
+            // Boxed, to keep the future of a server's request small.
+            return Box::pin(self.ask_leader_as_client(request, deadline)).await;
         };
-        let Some(leader) = leader else {
-            return Response(Err(self.no_server_error()));
-        };
-        let answered = self.ask(leader, request, deadline).await;
-        let found = !matches!(answered.0, Err(Error::NoLeader | Error::Unknown));
-        *self
-            .inner
-            .leader_hint
-            .lock()
-            .expect("no code panics while it holds this lock") = found.then_some(leader);
-        answered
-    }
-
-    /// Stops sending requests to a leader that is gone from `address`.
-    pub(super) fn forget_leader_at(&self, address: SocketAddr) {
-        let hint = self.inner.leader_hint.lock();
-        let mut hint = hint.expect("no code panics while it holds this lock");
-        hint.take_if(|leader| *leader == address);
-    }
-
-    fn hint(&self) -> Option<SocketAddr> {
-        *self
-            .inner
-            .leader_hint
-            .lock()
-            .expect("no code panics while it holds this lock")
+        match server.leader_address() {
+            Some(leader) => self.ask(leader, request, deadline).await,
+            None => Response(Err(self.no_server_error())),
+        }
     }
 
     /// Asks the servers that are alive, in random order, until one answers.

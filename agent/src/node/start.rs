@@ -222,7 +222,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
             certificate_error: arc_swap::ArcSwapOption::default(),
             stuck: arc_swap::ArcSwapOption::default(),
             server,
-            leader_hint: std::sync::Mutex::default(),
+            leader_hint: Default::default(),
             lingers: false.into(),
             phase,
             dropped: Arc::default(),

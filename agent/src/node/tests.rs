@@ -1,5 +1,6 @@
 //! Tests with real nodes on loopback, in one process.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 

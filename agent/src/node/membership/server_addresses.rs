@@ -64,7 +64,7 @@ pub(in crate::node) async fn follow_servers(node: Node, addresses: AddressBook) 
         }
         let changes = alive.update(&members);
         for address in changes.gone {
-            node.forget_leader_at(address);
+            node.inner.leader_hint.forget(address);
             node.inner.rpc_pool.abandon(address);
         }
         for address in changes.back {

@@ -1,0 +1,76 @@
+//! Clients whose leader is cut off, or whose node was removed from the catalog.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use agent_gossip::Status;
+
+use crate::cluster::Cluster;
+use crate::scenarios::{CLIENT, SERVERS, form, formed_with_client, seconds};
+
+/// The leader is cut off without a word. A client follows the next one before gossip has declared the old one failed.
+pub(crate) fn client_follows_new_leader(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    cluster.wait_for_writes(4);
+    let old = cluster.leader().expect("writes need a leader");
+    let others: Vec<u8> = SERVERS.into_iter().filter(|one| *one != old).collect();
+    cluster.partition(&[old], &[others[0], others[1], 4]);
+    cluster.wait_for_leader(&others);
+    wait_for_response(&mut cluster, 4, seconds(2), "/v1/catalog/nodes", |_| true);
+    cluster.net.heal_all();
+    cluster.finish(&SERVERS)
+}
+
+/// A frozen client is forced to leave, which removes its services. They are back long before its next full sync.
+pub(crate) fn removed_client_returns(seed: u64) -> u64 {
+    let mut cluster = Cluster::new(seed, 4);
+    form(&mut cluster, &SERVERS, "");
+    cluster.start(4, &format!(r#"{CLIENT}, "service": {{"name": "web"}}"#));
+    wait_until_registered(&mut cluster, true);
+    // The syncs for the servers that it has found are over then.
+    cluster.run(seconds(3));
+    cluster.set_frozen(4, true);
+    cluster.wait_until("the client has failed", |cluster| {
+        let members = cluster.ask(1, |node| node.members()).unwrap_or_default();
+        let has_failed = members.iter().any(|one| one.status == Status::Failed);
+        has_failed.then_some(()).ok_or(format!("{members:?}"))
+    });
+    let (api, prune) = (cluster.client(1), cluster.one_in(2));
+    cluster.spawn(1, async move {
+        api.force_leave("n4", prune).await.expect("a member");
+    });
+    wait_until_registered(&mut cluster, false);
+    cluster.set_frozen(4, false);
+    wait_until_registered(&mut cluster, true);
+    cluster.finish(&SERVERS)
+}
+
+/// Waits until the catalog has the service `web`, or until it has not.
+fn wait_until_registered(cluster: &mut Cluster, is_wanted: bool) {
+    let is_expected = move |body: &str| body.contains("web") == is_wanted;
+    wait_for_response(cluster, 1, seconds(20), "/v1/catalog/services", is_expected);
+}
+
+/// Repeats a GET at a host until it succeeds with an expected body.
+fn wait_for_response(
+    cluster: &mut Cluster,
+    host: u8,
+    limit: Duration,
+    path: &'static str,
+    is_expected: impl Fn(&str) -> bool + 'static,
+) {
+    let (api, is_done) = (cluster.client(host), Rc::new(Cell::new(false)));
+    let done = Rc::clone(&is_done);
+    cluster.spawn(host, async move {
+        while !done.get() {
+            let response = api.get(path).await.expect("a response");
+            let body = String::from_utf8_lossy(&response.body);
+            done.set(response.status.is_success() && is_expected(&body));
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    });
+    cluster.wait_until_within(limit, "the expected response", |_| {
+        is_done.get().then_some(()).ok_or(path.to_owned())
+    });
+}
