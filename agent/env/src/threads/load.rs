@@ -27,6 +27,9 @@ const CROWDED_WAITING_MIN: f64 = 0.1;
 /// Time until more threads are tried again after that.
 const CROWDED_PAUSE: Duration = Duration::from_secs(3);
 
+/// Tasks that other threads have woken, and that justify one more thread. Each takes 10 µs or more.
+pub(super) const BURST_PER_THREAD: usize = 1024;
+
 /// Shares of a window in which a thread was running, and in which it was waiting for a core.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Load {
@@ -56,6 +59,16 @@ impl Loads {
             uncrowded_at: now,
             may_grow_at: now,
         }
+    }
+
+    /// Records that so many tasks wait for a thread, and returns the number of threads to use. Such a burst would be half
+    /// over before a window shows it.
+    pub(super) fn record_burst(&mut self, tasks: usize, now: Instant) -> usize {
+        let wanted = (1 + tasks / BURST_PER_THREAD).min(self.measured.len());
+        if wanted > self.in_use && now >= self.may_grow_at {
+            (self.in_use, self.needed_at, self.uncrowded_at) = (wanted, now, now);
+        }
+        self.in_use
     }
 
     /// Records the load of a thread, and returns the number of threads to use.
@@ -153,6 +166,15 @@ mod tests {
     #[test]
     fn one_busy_connection_does_not_start_all_threads() {
         assert_eq!(Machine::new(16, 16.0, 1).run(1.0).iter().max(), Some(&2));
+    }
+
+    #[test]
+    fn a_burst_starts_threads_at_once_and_they_go_when_it_is_over() {
+        let mut machine = Machine::new(4, 4.0, 64);
+        let threads =
+            [1000, 2500, 1500, 10_000].map(|n| machine.loads.record_burst(n, machine.now));
+        assert_eq!(threads, [1, 3, 3, 4]);
+        assert_eq!(machine.run(0.0).last(), Some(&1));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::load::{Load, Loads, WINDOW};
+use super::load::{BURST_PER_THREAD, Load, Loads, WINDOW};
 use super::{EventLoop, Pooled, ROLE, Role, RuntimeThread};
 
 /// Polls of connections between two readings of the clock.
@@ -120,6 +120,16 @@ impl RequestThreads {
         self.in_use.load(Relaxed)
     }
 
+    /// Uses more threads if many tasks wait for this one, as after a write that thousands of blocking queries watch.
+    fn look_for_burst(&self) {
+        let tasks = Handle::current().metrics().global_queue_depth();
+        if tasks >= BURST_PER_THREAD * self.in_use.load(Relaxed) {
+            let mut loads = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
+            self.in_use
+                .store(loads.record_burst(tasks, Instant::now()), Relaxed);
+        }
+    }
+
     /// The runtime on which the task with this number belongs, unless that is the caller's.
     fn elsewhere(&self, number: usize) -> Option<&Handle> {
         let index = number % self.in_use.load(Relaxed);
@@ -179,6 +189,7 @@ impl Future for Moving {
         let polls = POLLS.replace(POLLS.get().wrapping_add(1));
         if polls.is_multiple_of(POLLS_PER_MEASUREMENT) {
             this.threads.measure();
+            this.threads.look_for_burst();
         }
         if let Some(handle) = this.threads.elsewhere(this.number) {
             handle.spawn(Self {

@@ -39,6 +39,9 @@ const MAX_CONCURRENT: usize = MAX_WAITING + QUEUE;
 /// Time in which the other side must take a response, which holds memory that others wait for.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// Most turns that other tasks get to add frames to a write. Larger writes become larger batches at the leader.
+const GATHER_TURNS_MAX: usize = 4;
+
 /// Size of the buffers of a connection.
 const BUFFER_BYTES: usize = 16 << 10;
 
@@ -205,6 +208,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receiver<Outgoing>) {
     while let Some(first) = outgoing.recv().await {
+        gather(&outgoing).await;
         // An idle connection has none.
         let mut write = BufWriter::with_capacity(BUFFER_BYTES, &mut write);
         let mut next = Some(first);
@@ -231,6 +235,18 @@ async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receive
         if in_time(write.flush()).await.is_err() {
             return;
         }
+    }
+}
+
+/// Lets other tasks have their turn for as long as they add to the queue. A frame that is alone is sent at once.
+async fn gather(outgoing: &mpsc::Receiver<Outgoing>) {
+    let mut before = 0;
+    for _ in 0..GATHER_TURNS_MAX {
+        if outgoing.len() <= before {
+            break;
+        }
+        before = outgoing.len();
+        tokio::task::yield_now().await;
     }
 }
 
