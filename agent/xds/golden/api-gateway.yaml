@@ -141,6 +141,7 @@ filter_chains:
       rds:
         config_source:
           ads: {}
+          initial_fetch_timeout: 0s
           resource_api_version: V3
         route_config_name: '443'
       stat_prefix: ingress_upstream_443

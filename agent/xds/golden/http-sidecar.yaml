@@ -271,6 +271,7 @@ filter_chains:
       rds:
         config_source:
           ads: {}
+          initial_fetch_timeout: 0s
           resource_api_version: V3
         route_config_name: api
       stat_prefix: upstream.api.default.default.dc1
@@ -319,6 +320,7 @@ filter_chains:
       rds:
         config_source:
           ads: {}
+          initial_fetch_timeout: 0s
           resource_api_version: V3
         route_config_name: exposed_path_filter_metrics_21500
       stat_prefix: exposed_path_filter_metrics_21500
@@ -379,6 +381,7 @@ filter_chains:
       rds:
         config_source:
           ads: {}
+          initial_fetch_timeout: 0s
           resource_api_version: V3
         route_config_name: public_listener
       stat_prefix: public_listener

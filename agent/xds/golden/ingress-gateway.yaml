@@ -163,6 +163,7 @@ filter_chains:
       rds:
         config_source:
           ads: {}
+          initial_fetch_timeout: 0s
           resource_api_version: V3
         route_config_name: 443_api
       stat_prefix: ingress_upstream_443_api
@@ -213,6 +214,7 @@ filter_chains:
       rds:
         config_source:
           ads: {}
+          initial_fetch_timeout: 0s
           resource_api_version: V3
         route_config_name: '80'
       stat_prefix: ingress_upstream_80

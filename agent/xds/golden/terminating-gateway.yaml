@@ -149,6 +149,7 @@ filter_chains:
       rds:
         config_source:
           ads: {}
+          initial_fetch_timeout: 0s
           resource_api_version: V3
         route_config_name: billing.default.dc1.internal.td.consul
       set_current_client_cert_details:

@@ -77,4 +77,14 @@ impl Builder<'_> {
         let timeout = self.settings().xds_fetch_timeout_ms.map(seconds);
         json!({"ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": timeout})
     }
+
+    /// The same for routes, which Envoy waits for without a limit unless one is set. After the limit, a listener that
+    /// responds with 404 would replace one that works.
+    fn source_of_routes(&self) -> Value {
+        let mut source = self.source();
+        if source["initial_fetch_timeout"].is_null() {
+            source["initial_fetch_timeout"] = "0s".into();
+        }
+        source
+    }
 }

@@ -107,7 +107,8 @@ impl Builder<'_> {
         if let Value::Object(fields) = manager {
             fields.shift_remove("route_config");
         }
-        manager["rds"] = json!({"route_config_name": name, "config_source": self.source()});
+        manager["rds"] =
+            json!({"route_config_name": name, "config_source": self.source_of_routes()});
     }
 
     /// Makes a connection manager normalise each request as the `mesh` entry says.

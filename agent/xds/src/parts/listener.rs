@@ -123,7 +123,7 @@ impl<'a> Builder<'a> {
         let tracing = custom::tracing(self.view, settings);
         let fields = json!({
             "stat_prefix": stat_prefix.replace(':', "_"),
-            "rds": {"route_config_name": routes, "config_source": self.source()},
+            "rds": {"route_config_name": routes, "config_source": self.source_of_routes()},
             "http_filters": filters,
             "upgrade_configs": [{"upgrade_type": "websocket"}],
             "max_request_headers_kb": settings.max_request_headers_kb,
