@@ -28,6 +28,8 @@ pub(super) struct World {
     /// One of the two instances of `api` in v1.
     critical: Option<&'static str>,
     has_host_name: bool,
+    /// Whether that has changed since the last restart of an agent.
+    has_changed_host_name: bool,
     denies_guest: bool,
     mesh: Mesh,
 }
@@ -81,6 +83,7 @@ impl World {
             client,
             critical: None,
             has_host_name: false,
+            has_changed_host_name: false,
             denies_guest: true,
             mesh,
         };
@@ -132,7 +135,7 @@ impl World {
 
     /// Switches the address of `api-3` between an IP address and a host name, which changes the type of its clusters.
     pub(super) fn change_host_name(&mut self) {
-        self.has_host_name = !self.has_host_name;
+        (self.has_host_name, self.has_changed_host_name) = (!self.has_host_name, true);
         let is_critical = self.critical == Some("api-3");
         self.register_third(if is_critical { "critical" } else { "passing" });
     }
@@ -194,6 +197,9 @@ impl World {
         // The node of `api-3` may be declared failed meanwhile.
         self.make_critical(None);
         self.wait_until_ready();
+        if std::mem::take(&mut self.has_changed_host_name) {
+            self.wait_for_cluster_types();
+        }
         self.traffic.wait_for(1);
         let name = *random.pick(&["A", "B"]);
         println!("  {name}");
@@ -203,6 +209,18 @@ impl World {
             _ => start_client(&mut self.mesh, &self.server),
         };
         self.set_health("api-3", "passing");
+    }
+
+    /// Waits until no cluster is changing from host names to EDS. The manual promises nothing if the stream ends then.
+    fn wait_for_cluster_types(&self) {
+        for id in ["web", "edge"] {
+            let envoy = &self.envoys[id];
+            wait_until("the clusters have their new type", || {
+                let active = envoy.admin_text("/config_dump?resource=dynamic_active_clusters");
+                (self.has_host_name || !active.contains("localhost"))
+                    && envoy.stat("^cluster_manager.warming_clusters$") == 0
+            });
+        }
     }
 
     /// Ends the stream of `edge` just after a cluster has lost its host name, which it has again on the next stream.
