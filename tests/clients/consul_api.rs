@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use crate::requests::Recorder;
 use crate::{addresses, assert_ok, cluster, compatibility, run, source};
@@ -12,9 +13,14 @@ const MODULE: &str = "github.com/hashicorp/consul/api";
 
 /// Builds the Go client, with coverage of Consul's module. Go's cache makes repeated builds fast.
 pub(crate) fn program(folder: &Path) -> PathBuf {
+    // Two builds at once would both compile everything.
+    static BUILDING: Mutex<()> = Mutex::new(());
+    let _turn = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
     let program = folder.join("go-client");
     let mut build = Command::new("go");
     build.args(["build", "-mod=readonly", "-cover"]);
+    // The flags of tests/kube/testbed, so that both use one build of the standard library.
+    build.args(["-trimpath", "-gcflags=all=-l -dwarf=false"]);
     build.arg(format!("-coverpkg={MODULE},clients")).arg("-o");
     run(build.arg(&program).arg(".").current_dir(source("go")));
     program
