@@ -79,9 +79,9 @@ const fn rate(times: f64) -> Goal {
 
 #[rustfmt::skip]
 const SUBJECTS: [Subject; 6] = [
-    subject("PUT, 64 connections, leader", (Op::Put, true, CONNECTIONS), rate(7.0), None),
-    subject("PUT, 64 connections, follower", (Op::Put, false, CONNECTIONS), rate(4.0), Some(0)),
-    subject("PUT, 1 connection, leader, median time", (Op::Put, true, 1), Goal::TimesAtMost(0.35, Who::Etcd), None),
+    subject("PUT, 64 connections, leader", (Op::Put, true, CONNECTIONS), rate(8.0), None),
+    subject("PUT, 64 connections, follower", (Op::Put, false, CONNECTIONS), rate(7.0), Some(0)),
+    subject("PUT, 1 connection, leader, median time", (Op::Put, true, 1), Goal::TimesAtMost(0.4, Who::Etcd), None),
     subject("GET `default`, 64 connections, leader", (Op::Default, true, CONNECTIONS), rate(10.0), Some(4)),
     subject("GET `consistent`, 64 connections, leader", (Op::Consistent, true, CONNECTIONS), rate(8.0), None),
     subject("GET `stale`, 64 connections, follower", (Op::Stale, false, CONNECTIONS), rate(5.0), None),

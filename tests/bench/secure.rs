@@ -208,8 +208,8 @@ fn connect(side: &Side, folder: &str) -> f64 {
     started.elapsed().as_secs_f64() * 1000.0
 }
 
-/// Makes tokens up to these numbers, each with one of the policies. Their secrets end with their number, from 1.
-fn make_tokens(side: &Side, have: (usize, usize), want: (usize, usize)) {
+/// Makes so many tokens and policies. Each token has one policy. Their secrets end with their number, from 1.
+fn make_tokens(side: &Side, (tokens, policies): (usize, usize)) {
     let http = side.cluster[side.leader].http();
     let mut connection = Connection::open(http.address, REQUEST_LIMIT).expect("it listens");
     let mut put = |path: &str, body: String| {
@@ -217,15 +217,15 @@ fn make_tokens(side: &Side, have: (usize, usize), want: (usize, usize)) {
         let reply = reply.expect("an answer");
         assert_eq!(reply.status, 200, "{path} {body}: {}", reply.text());
     };
-    for number in have.1 + 1..=want.1 {
+    for number in 1..=policies {
         let rules = r#"key_prefix \"bench/\" { policy = \"write\" }"#;
         put(
             "/v1/acl/policy",
             format!(r#"{{"Name":"p{number}","Rules":"{rules}"}}"#),
         );
     }
-    for number in have.0 + 1..=want.0 {
-        let policy = (number - 1) % want.1 + 1;
+    for number in 1..=tokens {
+        let policy = (number - 1) % policies + 1;
         put(
             "/v1/acl/token",
             format!(
@@ -256,39 +256,41 @@ pub(crate) fn measure() -> Vec<Row> {
     drop(tls);
     let mut rows = Vec::new();
     for (((what, _, slower_max), pairs), limits) in loads.into_iter().zip(pairs).zip(limits) {
-        let with_generator = |reached: &Reached| (reached.rate(), reached.generator);
-        let protected = pairs.iter().map(|(_, protected)| with_generator(protected));
         let slower = pairs
             .iter()
-            .map(|(plain, protected)| plain.rate() / protected.rate());
-        rows.extend([
-            row(format!("{what} with TLS and tokens"), "/s").ours(Figure::under_load(protected)),
+            .map(|(plain, protected)| (plain.rate() / protected.rate(), protected.generator));
+        rows.push(
             row(format!("{what}: how many times faster without"), "times")
-                .ours(slower.collect::<Vec<_>>())
+                .ours(Figure::under_load(slower))
                 .with(Who::Limit, limits)
                 .goal(Goal::AtMost(slower_max)),
-        ]);
+        );
     }
     let folder = protected.cluster.path("tls").display().to_string();
     let times = |side: &Side| median((0..HANDSHAKES).map(|_| connect(side, &folder)));
     rows.push(row("a full TLS handshake", "ms").ours(times(&protected) - times(&plain)));
-    let by_tokens = |tokens: usize| {
+    drop((plain, protected));
+    let sides = [FEW, MANY].map(|counts| {
+        let side = Side::protected();
+        side.reached(Op::Put, seconds);
+        make_tokens(&side, counts);
+        (side, counts.0)
+    });
+    let rate = |(side, tokens): &(Side, usize)| {
         // A key is always asked for with the same token.
         let token = |key| format!("?token=00000000-0000-4000-8000-{:012}", key % tokens + 1);
-        protected.load(Op::Default, seconds, token).rate()
+        side.load(Op::Default, seconds, token).rate()
     };
-    make_tokens(&protected, (0, 0), FEW);
-    by_tokens(FEW.0);
-    let few = median((0..rounds).map(|_| by_tokens(FEW.0)));
-    make_tokens(&protected, FEW, MANY);
-    by_tokens(MANY.0);
-    let many = median((0..rounds).map(|_| by_tokens(MANY.0)));
+    // The first round fills the caches.
+    let ratios: Vec<f64> = (0..=rounds)
+        .map(|_| rate(&sides[0]) / rate(&sides[1]))
+        .collect();
     rows.push(
         row(
             "GET with 10 tokens: how many times faster than with 10,000 and 1,000 policies",
             "times",
         )
-        .ours(few / many)
+        .ours(ratios[1..].to_vec())
         .goal(Goal::AtMost(1.05)),
     );
     rows

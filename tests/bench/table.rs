@@ -120,12 +120,21 @@ impl Row {
         self
     }
 
-    /// How many times the figure of `who` ours is: the median of the rounds, in each of which both were measured.
+    /// How many times the figure of `who` ours is, in each round in which both were measured.
+    fn ratios(&self, who: Who) -> Vec<f64> {
+        let rounds = |who| {
+            self.figures
+                .get(&who)
+                .into_iter()
+                .flat_map(|one| &one.rounds)
+        };
+        let pairs = rounds(Who::Ours).zip(rounds(who));
+        pairs.map(|(ours, other)| ours / other).collect()
+    }
+
+    /// The median of [`Row::ratios`].
     fn ratio(&self, who: Who) -> Option<f64> {
-        let (ours, other) = (self.figures.get(&Who::Ours)?, self.figures.get(&who)?);
-        let pairs = ours.rounds.iter().zip(&other.rounds);
-        let ratio = median(pairs.map(|(ours, other)| ours / other));
-        ratio.is_finite().then_some(ratio)
+        Some(median(self.ratios(who))).filter(|ratio| ratio.is_finite())
     }
 
     /// Whether the goal is met; `None` if there is none, or a figure for it is missing.
@@ -144,9 +153,15 @@ impl Row {
                 return String::new();
             };
             let value = amount(median_of(figure), &self.unit);
-            match self.ratio(*who).filter(|_| *who != Who::Ours) {
-                Some(ratio) => format!("{value} ({})", number(ratio)),
-                None => value,
+            let is_ratio = *who == Who::Ours && self.unit == "times";
+            let ratio = self.ratio(*who).filter(|_| *who != Who::Ours);
+            let notes = match ratio {
+                Some(ratio) => [Some(number(ratio)), spread(&self.ratios(*who))],
+                None => [spread(&figure.rounds).filter(|_| is_ratio), None],
+            };
+            match Vec::from_iter(notes.into_iter().flatten()).join("; ") {
+                notes if notes.is_empty() => value,
+                notes => format!("{value} ({notes})"),
             }
         });
         let goal = match self.goal {
@@ -260,6 +275,13 @@ pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
 
 fn median_of(figure: &Figure) -> f64 {
     median(figure.rounds.iter().copied())
+}
+
+/// The lowest and the highest of several values.
+fn spread(values: &[f64]) -> Option<String> {
+    let lowest = values.iter().copied().min_by(f64::total_cmp)?;
+    let highest = values.iter().copied().max_by(f64::total_cmp)?;
+    (values.len() > 1).then(|| format!("{} to {}", number(lowest), number(highest)))
 }
 
 fn amount(value: f64, unit: &str) -> String {

@@ -16,7 +16,7 @@ use crate::table::{Goal, Who};
 use crate::usage::{Usage, memory};
 
 /// Time until the last one has its answer.
-pub(crate) const GOAL: Goal = Goal::TimesAtMost(1.3, Who::Limit);
+pub(crate) const GOAL: Goal = Goal::TimesAtMost(1.2, Who::Limit);
 
 /// A server that used less of a processor than this in [`LOOK`] has dealt with what it was sent.
 const QUIET: Duration = Duration::from_millis(10);
@@ -100,28 +100,24 @@ fn wait(
     });
     settle(&[pid]);
     let after = memory(pid);
-    let awake = cores::generate(1, || {
+    let ((millis, _still_open), generator) = cores::generate(1, || {
         let start = Instant::now();
-        let last = std::thread::scope(|scope| {
+        let awake = std::thread::scope(|scope| {
             scope.spawn(news);
-            runtime.block_on(async {
-                let mut last = start;
-                while let Some(awake) = waiting.join_next().await {
-                    last = last.max(awake.expect("no client panics"));
-                }
-                last
-            })
+            runtime.block_on(waiting.join_all())
         });
-        (last - start).as_secs_f64() * 1e3
+        let last = awake.iter().map(|(at, _)| *at).max().unwrap_or(start);
+        ((last - start).as_secs_f64() * 1e3, awake)
     });
     Waited {
         bytes_each: after.saturating_sub(before) as f64 / count as f64,
-        awake,
+        awake: (millis, generator),
     }
 }
 
-/// Reads one answer into a buffer that all clients share, so that they do little beside the server.
-async fn answered(stream: TcpStream, buffer: Arc<Mutex<Vec<u8>>>) -> Instant {
+/// Reads one answer into a buffer that all clients share, so that they do little beside the server. Returns its time,
+/// and the connection: a watcher keeps that, and closing it would be work for a server, but not for the physical limit.
+async fn answered(stream: TcpStream, buffer: Arc<Mutex<Vec<u8>>>) -> (Instant, TcpStream) {
     loop {
         stream.readable().await.expect("a server");
         let mut answer = buffer.lock().expect("nobody panics with it");
@@ -129,7 +125,7 @@ async fn answered(stream: TcpStream, buffer: Arc<Mutex<Vec<u8>>>) -> Instant {
             Ok(read) => {
                 let text = String::from_utf8_lossy(&answer[..read.min(100)]);
                 assert!(text.starts_with("HTTP/1.1 200 "), "{text}");
-                return Instant::now();
+                return (Instant::now(), stream);
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => panic!("no answer: {error}"),

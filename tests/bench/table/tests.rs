@@ -57,7 +57,7 @@ fn figures_stand_beside_ratio_goal_and_load_generator() {
         [
             "PUT",
             "40,000/s",
-            "7,000/s (6)",
+            "7,000/s (6; 5 to 6)",
             "at least 5 times etcd",
             "met",
             "52%, 30%"
@@ -88,6 +88,13 @@ fn a_ratio_is_the_median_of_rounds_and_not_the_ratio_of_medians() {
         .with(Who::Consul, vec![50.0, 10.0, 10.0]);
     // 2, 1 and 5; the medians are 50 and 10.
     assert_eq!(one.ratio(Who::Consul), Some(2.0));
+}
+
+#[test]
+fn a_figure_that_is_a_ratio_has_its_spread() {
+    let cell = |unit| row("x", unit).ours(vec![1.5, 1.25, 2.0]).cells().remove(1);
+    assert_eq!(cell("times"), "1.50 times (1.25 to 2)");
+    assert_eq!(cell("ms"), "1.50 ms");
 }
 
 #[test]
