@@ -1,13 +1,8 @@
 //! Many real agents with services of their own, and what they use.
 //!
-//! They have a network of their own, so that what passes over its loopback is theirs alone: gossip, what they tell the
-//! servers and ask of them, and what the servers tell each other. That needs root, or a kernel that gives everybody
-//! namespaces, and `ip` and `ss`.
+//! They have a network of their own. That needs root, or a kernel that gives everybody namespaces, and `ip`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::SocketAddr;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -127,17 +122,24 @@ impl Fleet {
         }
     }
 
-    /// What everybody has used so far.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = &Agent> {
+        SERVERS.into_iter().map(|name| &self.cluster[name])
+    }
+
+    /// The CPU time that everybody has used so far.
     pub(crate) fn used(&self) -> Used {
-        let cpu = |pid| Usage::of(pid).cpu();
-        let clients: BTreeSet<u32> = self.agents.iter().map(|agent| agent.pid()).collect();
+        let cpu = |agent: &Agent| Usage::of(agent.pid()).cpu();
         Used {
-            clients: clients.iter().map(|pid| cpu(*pid)).sum(),
-            servers: SERVERS.iter().map(|n| cpu(self.cluster[n].pid())).sum(),
-            calls: calls(&clients),
-            all: loopback(),
+            clients: self.agents.iter().map(cpu).sum(),
+            servers: self.servers().map(cpu).sum(),
         }
     }
+}
+
+/// Sums of CPU time.
+pub(crate) struct Used {
+    pub(crate) clients: Duration,
+    pub(crate) servers: Duration,
 }
 
 /// How many rows an answer has. Two cores that start many agents at once may not have the time for it.
@@ -147,53 +149,4 @@ fn rows_at(server: Http, path: &str) -> Result<usize, String> {
         200 => Ok(reply.json().as_array().map_or(0, Vec::len)),
         status => Err(format!("{status} {}", reply.text())),
     }
-}
-
-#[derive(Default)]
-pub(crate) struct Used {
-    /// On a processor.
-    pub(crate) clients: Duration,
-    pub(crate) servers: Duration,
-    /// Bytes of each connection from a client to a server's own port.
-    pub(crate) calls: BTreeMap<[SocketAddr; 2], u64>,
-    /// Bytes through the loopback, headers included.
-    pub(crate) all: u64,
-}
-
-/// Bytes received by this network's loopback: each that was sent, once.
-fn loopback() -> u64 {
-    let path = Path::new("/proc/net/dev");
-    let text = fs::read_to_string(path).expect("a readable file of the kernel");
-    let line = text
-        .lines()
-        .find_map(|line| line.trim().strip_prefix("lo:"));
-    let first = line.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
-    first.expect("received bytes come first")
-}
-
-/// Bytes both ways of each connection from one of these processes to a server's port.
-fn calls(clients: &BTreeSet<u32>) -> BTreeMap<[SocketAddr; 2], u64> {
-    let output = Command::new("ss")
-        .args(["--tcp", "--info", "--numeric", "--processes"])
-        .args(["--no-header", "--oneline"])
-        .args(["state", "established", "dport = :8300"])
-        .output();
-    let output = output.unwrap_or_else(|e| panic!("cannot run ss (Debian: iproute2): {e}"));
-    let text = String::from_utf8_lossy(&output.stdout);
-    let rows = text.lines().filter_map(|line| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let count = |name| -> u64 {
-            let found = words.iter().find_map(|word| word.strip_prefix(name));
-            found.and_then(|digits| digits.parse().ok()).unwrap_or(0)
-        };
-        // users:(("agent",pid=4711,fd=12))
-        let pid = line.split("pid=").nth(1)?.split(',').next()?.parse().ok()?;
-        let ends: Vec<SocketAddr> = words.iter().filter_map(|word| word.parse().ok()).collect();
-        let &[from, to] = ends.as_slice() else {
-            return None;
-        };
-        let bytes = count("bytes_sent:") + count("bytes_received:");
-        clients.contains(&pid).then_some(([from, to], bytes))
-    });
-    rows.collect()
 }

@@ -5,7 +5,6 @@
 //! measures that binary of Consul beside ours. `CONSUL_NOTE` is printed after its version, for a build that is no release.
 //! Each part names its own settings. Progress is on stderr.
 
-mod agents;
 mod catalog;
 mod cluster;
 mod core;
@@ -68,8 +67,8 @@ const ALONE: [Subject; 7] = [
     ("production", "Three servers", large::production::measure),
     (
         "agents",
-        "Agents at rest, each in a minute",
-        agents::measure,
+        "Three servers and 400 real clients, at rest",
+        hollow::calibration::measure,
     ),
     (
         "mesh",
@@ -119,7 +118,7 @@ fn main() {
     cores::take_those_of_servers();
     if let Some(what) = fleet::inside() {
         fleet::hand_over(&match what.as_str() {
-            "agents" => agents::inside(),
+            "agents" => hollow::calibration::inside(),
             "hollow" => hollow::inside(),
             _ => catalog::registering::inside(),
         });

@@ -1,0 +1,42 @@
+//! Checks the method: servers and clients should use as much among hollow clients as among as many real ones.
+
+use super::clients::SERVICES;
+use super::datacenter::{Datacenter, REAL_CLIENTS, config};
+use super::rest::Rest;
+use crate::fleet::{Fleet, bring_up_loopback, run_inside};
+use crate::table::{Row, row};
+
+/// As many processes as two cores can run at the default rates.
+const CLIENTS: usize = 400;
+
+pub(crate) fn measure() -> Vec<Row> {
+    run_inside("agents")
+}
+
+/// The part that has a network of its own.
+pub(crate) fn inside() -> Vec<Row> {
+    bring_up_loopback();
+    let real = {
+        let mut fleet = Fleet::new(config());
+        fleet.grow(CLIENTS, SERVICES);
+        Rest::measure(&fleet, CLIENTS)
+    };
+    let (datacenter, _) = Datacenter::start(CLIENTS - REAL_CLIENTS);
+    let hollow = Rest::measure(&datacenter.real, CLIENTS);
+    let rows = |what: &str, unit: &str, of: fn(Rest) -> f64| {
+        [
+            row(what, unit).ours(of(real)),
+            row("the same among hollow clients, relative to that", "times")
+                .ours(of(hollow) / of(real)),
+        ]
+    };
+    [
+        rows("CPU of a server in a minute", "ms", |of| {
+            of.server_cores * 60e3
+        }),
+        rows("memory of a server", "MB", |of| of.server_megabytes),
+        rows("CPU of a client in a minute", "ms", |of| of.client_millis),
+        rows("memory of a client", "MB", |of| of.client_megabytes),
+    ]
+    .concat()
+}

@@ -1,0 +1,161 @@
+//! Three servers and two clients that are real, among hollow clients.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use tests::{Agent, SERVERS, write_until_accepted};
+
+use super::clients::{Clients, SERVICES};
+use super::megabytes;
+use crate::fleet::Fleet;
+use crate::table::{self, Goal, Row, row};
+use crate::usage::peak_memory;
+
+pub(super) const REAL_CLIENTS: usize = 2;
+
+/// Longest wait for the catalog, and time between two looks at it.
+const WAIT_MAX: Duration = Duration::from_secs(900);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) struct Datacenter {
+    // Before the servers, so that it stops first.
+    pub(super) hollow: Clients,
+    pub(super) real: Fleet,
+    /// Number of hollow clients.
+    pub(super) size: usize,
+    /// Time until the first write after a restart of all servers, before there were clients.
+    pub(super) restart_alone: Duration,
+}
+
+/// What the start of all clients took.
+#[derive(Clone, Copy)]
+pub(super) struct Start {
+    /// Until the catalog had their services.
+    pub(super) registered: Duration,
+    /// Until every real agent listed them.
+    pub(super) listed: Duration,
+    /// Of the largest server.
+    pub(super) peak_megabytes: f64,
+}
+
+/// The configuration of all agents.
+pub(super) fn config() -> Value {
+    json!({"encrypt": "aG9sbG93IGNsaWVudHMgaW4gYSBiZW5jaG1hcmsgLi4=", "log_level": "warn"})
+}
+
+impl Datacenter {
+    /// Starts the real agents, and then `size` hollow clients at once.
+    pub(super) fn start(size: usize) -> (Self, Start) {
+        let mut real = Fleet::new(config());
+        let restart_alone = restart_servers(&mut real);
+        real.grow(REAL_CLIENTS, SERVICES);
+        let servers = SERVERS.map(|name| format!("{}:8301", real.cluster.address(name)));
+        let mut datacenter = Self {
+            hollow: Clients::new(&config(), &servers),
+            real,
+            size,
+            restart_alone,
+        };
+        let start = datacenter.start_hollow_clients();
+        (datacenter, start)
+    }
+
+    fn start_hollow_clients(&mut self) -> Start {
+        let begun = Instant::now();
+        self.hollow.start(1..=self.size);
+        let instances = (self.size + REAL_CLIENTS) * SERVICES + SERVERS.len();
+        wait("all services", || {
+            let usage = self.get("/v1/operator/usage")?;
+            equal(&usage["Usage"]["dc1"]["ServiceInstances"], instances)
+        });
+        let registered = begun.elapsed();
+        self.wait_for_health(0);
+        let peak = self.real.servers().map(|one| peak_memory(one.pid())).max();
+        Start {
+            registered,
+            listed: begun.elapsed(),
+            peak_megabytes: megabytes(peak.unwrap_or(0)),
+        }
+    }
+
+    pub(super) fn row(&self, what: &str, unit: &str) -> Row {
+        row(format!("{} clients: {what}", table::count(self.size)), unit)
+    }
+
+    /// The row for the running clients that were declared failed, of which there were `before` when it began.
+    pub(super) fn failures(&self, when: &str, before: u64) -> Row {
+        let row = self.row(&format!("{when}: running clients declared failed"), "");
+        let count = self.hollow.false_failures() - before;
+        row.ours(count as f64).goal(Goal::AtMost(0.0))
+    }
+
+    /// Waits until every real agent lists all members, and so many as failed, and the catalog agrees.
+    pub(super) fn wait_for_health(&self, failed: usize) {
+        // The hub is a member, too.
+        let all = self.size + 1 + REAL_CLIENTS + SERVERS.len();
+        for agent in self.agents() {
+            wait(&format!("the members of {}", agent.name), || {
+                let found = [count(agent, "members")?, count(agent, "failed")?];
+                (found == [all, failed])
+                    .then_some(())
+                    .ok_or(format!("{found:?}"))
+            });
+        }
+        for (state, wanted) in [("critical", failed), ("passing", all - failed)] {
+            wait(&format!("{wanted} nodes to be {state}"), || {
+                let checks = self.get(&format!("/v1/health/state/{state}"))?;
+                equal(&checks.as_array().map_or(0, Vec::len).into(), wanted)
+            });
+        }
+    }
+
+    fn get(&self, path: &str) -> Result<Value, String> {
+        let reply = self.real.cluster["A"].http().get(path);
+        let reply = reply.map_err(|error| error.to_string())?;
+        (reply.status == 200)
+            .then(|| reply.json())
+            .ok_or(reply.text())
+    }
+
+    pub(super) fn agents(&self) -> impl Iterator<Item = &Agent> {
+        self.real.servers().chain(&self.real.agents)
+    }
+}
+
+/// Kills and starts all servers. Returns the time until they accept a write.
+pub(super) fn restart_servers(fleet: &mut Fleet) -> Duration {
+    SERVERS.iter().for_each(|name| fleet.cluster[*name].kill());
+    SERVERS
+        .iter()
+        .for_each(|name| fleet.cluster[*name].start(&[]));
+    write_until_accepted(&fleet.cluster.http_clients(&SERVERS), "first")
+}
+
+/// Waits for a condition that may take minutes, and reports how it stands every 10 seconds.
+fn wait(what: &str, condition: impl Fn() -> Result<(), String>) {
+    let begun = Instant::now();
+    for attempt in 1.. {
+        let Err(state) = condition() else { return };
+        assert!(
+            begun.elapsed() < WAIT_MAX,
+            "waited in vain for {what}: {state}"
+        );
+        if attempt % 20 == 0 {
+            eprintln!(
+                "  waiting for {what}, after {:.0?}: {state}",
+                begun.elapsed()
+            );
+        }
+        sleep(POLL_INTERVAL);
+    }
+}
+
+fn equal(found: &Value, wanted: usize) -> Result<(), String> {
+    (*found == wanted).then_some(()).ok_or(found.to_string())
+}
+
+/// A number about an agent's member list.
+pub(super) fn count(agent: &Agent, key: &str) -> Result<usize, String> {
+    Ok(agent.info("serf_lan", key)?.parse().expect("a number"))
+}

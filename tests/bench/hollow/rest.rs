@@ -1,0 +1,48 @@
+//! What real agents use while nothing happens.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use tests::Agent;
+
+use super::{MINUTE, largest_megabytes, shortened};
+use crate::fleet::Fleet;
+use crate::usage::CpuMark;
+
+/// Largest number of agents whose full syncs are a minute apart, plus up to the same time at random.
+const SMALL_CLUSTER: usize = 128;
+
+#[derive(Clone, Copy)]
+pub(super) struct Rest {
+    /// Of the server that uses most.
+    pub(super) server_cores: f64,
+    pub(super) server_megabytes: f64,
+    /// Mean CPU time of a client in a minute.
+    pub(super) client_millis: f64,
+    /// Of the largest client.
+    pub(super) client_megabytes: f64,
+}
+
+impl Rest {
+    /// Measures the real agents of a datacenter whose `size` clients have just started.
+    pub(super) fn measure(fleet: &Fleet, size: usize) -> Self {
+        // From then on the clients compare their services with the catalog.
+        let first_sync = MINUTE * agent_gossip::interval_factor(size, SMALL_CLUSTER);
+        sleep(shortened(first_sync).max(MINUTE / 2));
+        // They do so once in each such time.
+        let time = shortened(first_sync.min(MINUTE * 6)).max(MINUTE / 2);
+        let mark = |agent: &Agent| CpuMark::of(agent.pid());
+        let servers: Vec<_> = fleet.servers().map(mark).collect();
+        let clients: Vec<_> = fleet.agents.iter().map(mark).collect();
+        sleep(time);
+        let server = servers.iter().map(CpuMark::used_since).max();
+        let client =
+            clients.iter().map(CpuMark::used_since).sum::<Duration>() / clients.len() as u32;
+        Self {
+            server_cores: server.unwrap_or_default().div_duration_f64(time),
+            server_megabytes: largest_megabytes(fleet.servers()),
+            client_millis: client.div_duration_f64(time) * 60e3,
+            client_megabytes: largest_megabytes(fleet.agents.iter()),
+        }
+    }
+}
