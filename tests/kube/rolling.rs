@@ -155,6 +155,7 @@ fn a_follower_restart_fails_no_write_at_other_servers() {
 
 /// `kubectl scale` changes `spec.servers` and is subject to its validation. `lifecycle.rs` scales further, and down.
 #[test]
+#[ignore = "make test-all"]
 fn kubectl_scale_changes_the_number_of_servers() {
     let env = TestEnv::new("kubectl-scale");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");

@@ -191,6 +191,7 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
 
 /// A new cluster has security enabled, its clients and backups work, and keys are rotated without an interruption.
 #[test]
+#[ignore = "make test-all"]
 fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
     let env = TestEnv::new("secure");
     env.apply("c", json!({"servers": 3, "clients": 1}));

@@ -61,6 +61,7 @@ fn sizes(env: &TestEnv, number: usize) -> Result<[Value; 2], String> {
 /// expansion, a condition has the message of the API server, everything else goes on, and the size in the spec can go
 /// back. Objects of another application with the same name are reported, and neither changed nor deleted.
 #[test]
+#[ignore = "make test-all"]
 fn volumes_are_expanded_without_a_restart() {
     let env = TestEnv::new("volumes");
     create_other_application(&env);

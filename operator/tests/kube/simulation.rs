@@ -1,6 +1,6 @@
 //! The operator against a Kubernetes in memory, with random faults from a seed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::fake_kube::{CUTS, Cut, FakeKube, Looked, PLACE, STALE_TURNS_MAX, TYPO};
@@ -8,7 +8,7 @@ use operator::controller::Worker;
 use operator::plan::Step;
 use serde_json::json;
 
-/// Seeds of an ordinary run, after those that found something once. `SEEDS=5000` runs more.
+/// Seeds of an ordinary run. `SEEDS=5000` runs more.
 const SEEDS: u64 = 12;
 
 /// From so many seeds on, every kind of fault occurs.
@@ -538,7 +538,7 @@ fn simulate(seed: u64, tell: bool) -> Run {
     }
     assert!(
         ended.is_ok(),
-        "seed {seed}; again: SEED={seed} cargo test -p operator --test kube simulation"
+        "seed {seed}; again: SEED={seed} cargo test -p operator --test kube safety_rules_hold"
     );
     run
 }
@@ -557,6 +557,14 @@ const FOUND_WITH_RACES: [u64; 12] = [
     62, 378, 634, 831, 1706, 1790, 3394, 3431, 3454, 4073, 4234, 4657,
 ];
 
+/// A test of its own, which runs beside the next one.
+#[test]
+fn seeds_that_once_failed_pass() {
+    let fails = |seed: &u64| catch_unwind(|| simulate(*seed, false)).is_err();
+    let found = FOUND.into_iter().chain(FOUND_WITH_RACES);
+    assert_eq!(Vec::from_iter(found.filter(fails)), [0; 0]);
+}
+
 #[test]
 fn safety_rules_hold_under_random_faults() {
     if let Some(seed) = number("SEED") {
@@ -570,9 +578,7 @@ fn safety_rules_hold_under_random_faults() {
     );
     let mut faults: BTreeMap<Fault, usize> = BTreeMap::new();
     let (mut looks, mut writes) = (0, 0);
-    let found = FOUND.into_iter().chain(FOUND_WITH_RACES);
-    let all: BTreeSet<u64> = found.chain(first..first + seeds).collect();
-    for &seed in &all {
+    for seed in first..first + seeds {
         let Ok(run) = catch_unwind(|| simulate(seed, false)) else {
             broken.push(seed);
             continue;
@@ -592,8 +598,7 @@ fn safety_rules_hold_under_random_faults() {
         "seeds that break a rule, or never end: {broken:?}"
     );
     println!(
-        "{} runs, {looks} looks, {writes} writes, no rule broken; faults: {}",
-        all.len(),
+        "{seeds} runs, {looks} looks, {writes} writes, no rule broken; faults: {}",
         kinds.join(", ")
     );
     assert!(

@@ -23,6 +23,8 @@ const WEB: &str = "/v1/health/service/web?cached";
 fn server_and_client(of_both: &str, of_client: &str) -> Cluster {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap", "-hcl", of_both]);
+    // A join that comes too early is repeated only after 30 s.
+    cluster["A"].wait_until_up();
     let a = cluster.address("A");
     cluster["B"].start(&["-retry-join", &a, "-hcl", of_both, "-hcl", of_client]);
     cluster["A"].wait_for_line("marking health alive: member=B");

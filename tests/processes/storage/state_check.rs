@@ -54,6 +54,7 @@ fn servers_agree_however_they_got_their_state_also_under_load() {
     assert!(copy.status().expect("cp runs").success());
     let a = cluster.address("A");
     cluster["A"].start(&["-server"]);
+    cluster["A"].wait_until_up();
     for name in ["B", "C"] {
         cluster[name].start(&["-server", "-retry-join", &a]);
     }
