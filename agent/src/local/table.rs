@@ -134,8 +134,13 @@ impl Table {
         let row = &self.with_catalog_values(&definition.service);
         let old = self.services.get(&row.id);
         // With another token, a write that was denied may succeed.
-        let in_sync =
-            old.is_some_and(|old| old.in_sync && *old.row == *row && old.token == definition.token);
+        let has_new_token = old.is_some_and(|old| old.token != definition.token);
+        let in_sync = !has_new_token && old.is_some_and(|old| old.in_sync && *old.row == *row);
+        // Checks without a token of their own use that of their service.
+        if has_new_token {
+            let checks = self.checks.values_mut();
+            checks.for_each(|check| check.in_sync &= check.row.service_id != row.id);
+        }
         let tags = &definition.service.tags;
         let are_new = |old: &LocalService| old.has_new_tags || old.defined_tags != *tags;
         let has_new_tags = !in_sync && old.is_some_and(are_new);

@@ -600,6 +600,22 @@ fn reload_keeps_tags_that_the_catalog_has() {
 }
 
 #[test]
+fn denied_checks_are_written_with_the_new_token_of_their_service() {
+    let mut test = TestTable::new();
+    test.table.settings.acl_enabled = true;
+    test.sync();
+    let web = |token: &str| json!({"Name": "web", "Token": token, "Check": {"TTL": "1h"}});
+    let next_push = |test: &TestTable| test.table.next_push(&TestTable::own(), usize::MAX);
+    test.put(web("deleted since"));
+    test.check(json!({"Name": "added later", "ServiceID": "web", "TTL": "1h"}));
+    let denied = next_push(&test).unwrap();
+    test.table.set_aside(&denied);
+    test.put(web("valid"));
+    // Without them, a critical instance would count as healthy.
+    assert_eq!(next_push(&test).unwrap().command, denied.command);
+}
+
+#[test]
 fn denied_deregistration_is_repeated_with_the_token_of_the_agent() {
     let mut test = TestTable::new();
     test.table.settings.acl_enabled = true;
