@@ -27,8 +27,8 @@ use agent_state::Outcome;
 
 mod queue;
 
-pub(crate) use queue::STALL_TIMEOUT;
 pub use queue::{BatchQueue, Batcher};
+pub(crate) use queue::{STALL_TIMEOUT, yield_while_growing};
 
 /// Most batches of proposals in flight. Two, so that one is collected and checked while the other is synced.
 const PROPOSAL_BATCHES_MAX: usize = 2;

@@ -44,6 +44,20 @@ pub trait Batcher: Send + Sync + Sized + 'static {
     }
 }
 
+/// Lets other tasks have their turn for as long as they add to a queue. An item that is alone does not wait.
+pub(crate) async fn yield_while_growing(length: impl Fn() -> usize) {
+    let mut before = 1;
+    for _ in 0..GATHER_TURNS_MAX {
+        let waiting = length();
+        if waiting <= before {
+            break;
+        }
+        before = waiting;
+        // The runtime looks at the sockets before it comes back here.
+        tokio::task::yield_now().await;
+    }
+}
+
 fn start<R: Batcher>(batcher: Arc<R>) {
     agent_env::for_all_requests(|| tokio::spawn(run(batcher)));
 }
@@ -109,16 +123,7 @@ impl<T> BatchQueue<T> {
     /// As [`BatchQueue::next`], after other tasks have had their turn for as long as they add requests. A batch costs all
     /// servers as much as ten or more of its requests.
     async fn gather(&self) -> Option<Vec<T>> {
-        let mut before = 1;
-        for _ in 0..GATHER_TURNS_MAX {
-            let waiting = self.lock().waiting.len();
-            if waiting <= before {
-                break;
-            }
-            before = waiting;
-            // The runtime looks at the sockets before it comes back here.
-            tokio::task::yield_now().await;
-        }
+        yield_while_growing(|| self.lock().waiting.len()).await;
         self.next()
     }
 

@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     Error, HANDSHAKE_TIMEOUT, Negotiated, Purpose, Versions, open, read_frame, write_frame,
 };
+use crate::batch::yield_while_growing;
 use agent_env::{BoxStream, Net};
 
 /// Most calls that wait for the connection's writer. Further callers wait until there is space.
@@ -38,9 +39,6 @@ const MAX_CONCURRENT: usize = MAX_WAITING + QUEUE;
 
 /// Time in which the other side must take a response, which holds memory that others wait for.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// Most turns that other tasks get to add frames to a write. Larger writes become larger batches at the leader.
-const GATHER_TURNS_MAX: usize = 4;
 
 /// Size of the buffers of a connection.
 const BUFFER_BYTES: usize = 16 << 10;
@@ -208,7 +206,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receiver<Outgoing>) {
     while let Some(first) = outgoing.recv().await {
-        gather(&outgoing).await;
+        // Larger writes become larger batches at the leader.
+        yield_while_growing(|| 1 + outgoing.len()).await;
         // An idle connection has none.
         let mut write = BufWriter::with_capacity(BUFFER_BYTES, &mut write);
         let mut next = Some(first);
@@ -235,18 +234,6 @@ async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receive
         if in_time(write.flush()).await.is_err() {
             return;
         }
-    }
-}
-
-/// Lets other tasks have their turn for as long as they add to the queue. A frame that is alone is sent at once.
-async fn gather(outgoing: &mpsc::Receiver<Outgoing>) {
-    let mut before = 0;
-    for _ in 0..GATHER_TURNS_MAX {
-        if outgoing.len() <= before {
-            break;
-        }
-        before = outgoing.len();
-        tokio::task::yield_now().await;
     }
 }
 
