@@ -20,6 +20,9 @@ use super::{Driver, ExchangePurpose};
 /// Pools larger than this exchange state less often, to limit the load. memberlist's threshold.
 const SMALL_PUSH_PULL: usize = 32;
 
+/// With each round of comparisons, a change reaches about so many times as many members.
+const SPREAD_PER_ROUND: usize = 3;
+
 /// Most pages of one comparison: several times as many as the largest pool needs.
 const PAGES_MAX: u32 = 1024;
 
@@ -34,6 +37,8 @@ pub(super) struct Comparisons {
     pub(super) has_partial_list: bool,
     /// Changes that exchanges have brought since the last one began.
     changes: usize,
+    /// How many more follow the one that is due, whatever they bring.
+    rounds_left: u32,
 }
 
 impl Driver {
@@ -47,8 +52,7 @@ impl Driver {
         }
     }
 
-    /// Schedules a comparison, because more is changing than datagrams can carry. As long as that lasts, news reaches
-    /// about three times as many members with each round.
+    /// Schedules a comparison, because more is changing than datagrams can carry.
     pub(super) fn compare_soon(&mut self) {
         if self.comparisons.due.is_none() {
             let shortest = self.settings.push_pull_interval / 6;
@@ -66,9 +70,14 @@ impl Driver {
     }
 
     /// Counts the changes that an exchange has brought. After many, there are probably more.
+    ///
+    /// The last ones may be known to few members, so that a round without changes proves nothing. Comparisons go on for as many
+    /// rounds as one change needs to reach all.
     pub(super) fn count_changes(&mut self, changes: usize) {
         self.comparisons.changes += changes;
         if self.is_large() && self.comparisons.changes > self.settings.sample_size() {
+            let members = self.swim.iter_membership_state().len();
+            self.comparisons.rounds_left = members.max(1).ilog(SPREAD_PER_ROUND);
             self.compare_soon();
         }
     }
@@ -91,6 +100,10 @@ impl Driver {
         }
         if self.comparisons.is_paging {
             return self.compare_soon();
+        }
+        if let Some(left) = self.comparisons.rounds_left.checked_sub(1) {
+            self.comparisons.rounds_left = left;
+            self.compare_soon();
         }
         // Whole lists come from clients, or a mass start would cost the servers the square of its size. Servers also
         // ask each other, because each knows best who has joined through it.

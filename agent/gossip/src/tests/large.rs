@@ -62,6 +62,12 @@ async fn send(peer: &Peer, kind: FrameKind, request: Exchange) -> Exchange {
     answer.expect("an answer")
 }
 
+async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
 #[tokio::test]
 async fn a_join_brings_a_sample_unless_the_other_side_cannot_fetch_the_rest() {
     let (peers, _) = faulty_pool(&NAMES, large).await;
@@ -115,6 +121,35 @@ async fn a_new_member_fetches_the_whole_list_without_the_periodic_comparison() {
 }
 
 #[tokio::test]
+async fn comparisons_go_on_after_a_round_that_brought_nothing() {
+    const HOUR: Duration = Duration::from_secs(60 * 60);
+    let comparing_every = |interval| {
+        move |settings: &mut Settings| {
+            settings.large_pool = 8;
+            settings.push_pull_interval = interval;
+            settings.probe_interval = HOUR * 1000;
+        }
+    };
+    let passive = Peer::with("A", comparing_every(HOUR * 1000)).await;
+    // Its rounds are one to two hours apart.
+    let active = Peer::with("B", comparing_every(HOUR * 6)).await;
+    // The second periodic comparison is later than this test.
+    skip(HOUR * 6).await;
+    let dead = |last| Vec::from_iter((1..=last).map(|number| entry(number, State::Down)));
+    for peer in [&passive, &active] {
+        request(peer, FrameKind::Push, dead(10), None).await;
+    }
+    active.join(&passive).await.unwrap();
+    for (first, other, last) in [(&active, &passive, 30), (&passive, &active, 50)] {
+        // Nothing gossips about dead members that arrive in such numbers.
+        request(first, FrameKind::Push, dead(last), None).await;
+        skip(HOUR * 2).await;
+        let knows_all = |me: &Peer| me.gossip.member_list().count(Status::Failed) == last as usize;
+        other.wait_until("it lists all", knows_all).await;
+    }
+}
+
+#[tokio::test]
 async fn both_sides_of_a_partition_merge_and_find_each_other_after_a_restart_of_all() {
     let (peers, faults) = faulty_pool(&NAMES, large).await;
     let cut_off = peers[6..].iter().map(|peer| peer.settings.advertise.ip());
@@ -149,9 +184,7 @@ async fn the_oldest_dead_members_make_room_and_are_not_learnt_again() {
     request(&peer, FrameKind::Push, (1..=40).map(dead).collect(), None).await;
     let listed = |me: &Peer| me.gossip.member_list().count(Status::Failed);
     assert_eq!(listed(&peer), 40);
-    tokio::time::pause();
-    tokio::time::advance(Duration::from_secs(30)).await;
-    tokio::time::resume();
+    skip(Duration::from_secs(30)).await;
     peer.wait_until("the surplus is gone", |me| listed(me) == 32)
         .await;
     request(&peer, FrameKind::Push, vec![dead(40)], None).await;
