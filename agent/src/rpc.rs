@@ -277,6 +277,11 @@ impl Request {
         )
     }
 
+    /// Whether it is a blocking query.
+    pub(crate) fn is_blocking(&self) -> bool {
+        matches!(self, Self::Read(_, options) if options.min_index > 0)
+    }
+
     /// The secret ID of the token whose permissions the answer depends on; empty for the anonymous token.
     pub(crate) fn token_to_resolve(&self) -> Option<&str> {
         match self {

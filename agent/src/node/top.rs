@@ -65,7 +65,7 @@ impl Node {
         };
         sample.is_write = command.is_some();
         sample.describe(Some(from), format!("RPC {}", operation.name), subject);
-        if matches!(request, Request::Read(_, options) if options.min_index > 0) {
+        if request.is_blocking() {
             sample.wait();
         }
         Some(sample)

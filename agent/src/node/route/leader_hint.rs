@@ -81,11 +81,10 @@ impl Node {
             return Response(Err(self.no_server_error()));
         };
         let mut asked = pin!(self.ask(leader, request, deadline));
-        let is_blocking = matches!(request, Request::Read(_, options) if options.min_index > 0);
         let answered = tokio::select! {
             biased;
             answered = &mut asked => answered,
-            () = self.until_replaced(leader), if !is_blocking => {
+            () = self.until_replaced(leader), if !request.is_blocking() => {
                 if is_repeatable(request) {
                     return Response(Err(Error::NoLeader));
                 }
