@@ -37,6 +37,7 @@ use maintenance::maintenance;
 use persistence::Persistence;
 use table::{Table, TableSettings};
 
+pub use anti_entropy::full_sync_interval;
 pub use table::{
     CatalogToken, LocalCheck, LocalService, NODE_MAINTENANCE, SERVICE_MAINTENANCE, Source,
 };
@@ -85,11 +86,21 @@ pub trait Servers: Send + Sync + 'static {
     fn nodes(&self) -> usize;
     /// Whether a server is known, which may have a leader soon.
     fn are_known(&self) -> bool;
-    /// Id and generation of this node, and of each server that is alive. The generation is new after a restart, and after a
-    /// member was declared failed.
-    fn alive(&self) -> BTreeSet<(Uuid, u64)>;
+    /// The epochs of this node, and of each server that is alive.
+    fn alive(&self) -> BTreeSet<MemberEpoch>;
     /// Waits until further servers may be available, or [`Servers::alive`] may have changed.
     fn servers_changed(&self) -> BoxFuture<'_, ()>;
+}
+
+/// A period in the life of a member. When a new one begins, the catalog may no longer have what this agent has written.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MemberEpoch {
+    /// The node id.
+    pub id: Uuid,
+    /// New after a restart, and after the member was declared failed.
+    pub generation: u64,
+    /// New after a server has applied a restore.
+    pub last_restore: Option<u64>,
 }
 
 /// Why a registration or another operation failed.

@@ -17,6 +17,9 @@ pub const CLUSTER: &str = "cluster";
 /// Tag of all other members that belong to a cluster: clients, new servers, and servers in the WAN pool.
 pub const MEMBER_OF: &str = "member_of";
 
+/// Tag of a server that has applied a restore since its start: the log index of the last one.
+pub const LAST_RESTORE: &str = "last_restore";
+
 /// Tag of a server whose cluster has restored a snapshot of another one: the id of that one.
 pub const RESTORED_FROM: &str = "restored_from";
 

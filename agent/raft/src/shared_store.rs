@@ -14,6 +14,8 @@ pub struct SharedStore {
     store: ArcSwap<Store>,
     /// The version right after the last `Noop`, until it is released. Servers compare their state by it.
     checkpoint: watch::Sender<Option<Arc<Store>>>,
+    /// The highest [`Store::last_restore`] that was published.
+    last_restore: watch::Sender<u64>,
     waiters: Mutex<Waiters>,
     /// Channel to the task that wakes waiters. Started by the first waiter.
     woken: OnceLock<UnboundedSender<Vec<Arc<Notify>>>>,
@@ -26,6 +28,7 @@ impl SharedStore {
         Self {
             store: ArcSwap::from_pointee(store),
             checkpoint: watch::Sender::new(None),
+            last_restore: watch::Sender::new(0),
             waiters: Mutex::default(),
             woken: OnceLock::new(),
         }
@@ -71,6 +74,12 @@ impl SharedStore {
         released
     }
 
+    /// Log index of the last restore that this server has applied since its start; 0 for none. Changes after the restored state
+    /// is published.
+    pub fn watch_restores(&self) -> watch::Receiver<u64> {
+        self.last_restore.subscribe()
+    }
+
     /// Publishes the writer's store and wakes the queries whose topics changed.
     ///
     /// Call it once per batch of applied commands, before the proposers are answered, so that clients can read their own
@@ -82,6 +91,9 @@ impl SharedStore {
         }
         // Store first: whoever joins a wait list after the lock below then sees the new version.
         self.store.store(Arc::new(store.clone()));
+        if store.last_restore() > *self.last_restore.borrow() {
+            self.last_restore.send_replace(store.last_restore());
+        }
         let woken = self.waiters().lists.affected(&changes);
         if woken.is_empty() {
             return;

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use uuid::Uuid;
 
-use super::{Local, Servers};
+use super::{Local, MemberEpoch, Servers};
 use crate::rpc::{Consistency, Error, ReadOptions, Reply};
 use agent_env::Backoff;
 use agent_gossip::interval_factor;
@@ -86,6 +85,11 @@ impl Local {
     }
 }
 
+/// Shortest time between two periodic full syncs of an agent among so many nodes.
+pub fn full_sync_interval(nodes: usize) -> Duration {
+    INTERVAL * interval_factor(nodes, SMALL_CLUSTER)
+}
+
 /// Keeps the catalog in sync with the agent until the agent stops.
 pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
     let stop = local.inner.stop.clone();
@@ -112,7 +116,7 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
         match done {
             Ok(()) if all => {
                 short.reset();
-                let interval = INTERVAL * interval_factor(servers.nodes(), SMALL_CLUSTER);
+                let interval = full_sync_interval(servers.nodes());
                 full_sync_at = Instant::now() + interval + below(&*random, interval);
             }
             Ok(()) => {}
@@ -146,16 +150,16 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
             () = stop.cancelled() => return,
             () = tokio::time::sleep_until(full_sync_at) => {}
             _ = version.changed() => {}
-            // The server may have lost its data, or this node was removed from the catalog while it was taken for dead.
-            () = new_generation(&*servers, &mut known) => {
+            // The server may have lost its data or restored a snapshot, or this node was removed while it was taken for dead.
+            () = new_epoch(&*servers, &mut known) => {
                 full_sync_at = full_sync_at.min(Instant::now() + stagger(&*servers, &*random));
             }
         }
     }
 }
 
-/// Waits until a server or this node is alive in a generation that is not in `known`, and updates `known`.
-async fn new_generation(servers: &dyn Servers, known: &mut BTreeSet<(Uuid, u64)>) {
+/// Waits until a server or this node is alive in an epoch that is not in `known`, and updates `known`.
+async fn new_epoch(servers: &dyn Servers, known: &mut BTreeSet<MemberEpoch>) {
     loop {
         // Subscribes before it looks, or a change in between would be lost.
         let changed = servers.servers_changed();

@@ -10,9 +10,8 @@ use serde_json::{Value, json};
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use uuid::Uuid;
 
-use super::{CatalogToken, Error, Local, NODE_MAINTENANCE, Servers, Settings, Source};
+use super::{CatalogToken, Error, Local, MemberEpoch, NODE_MAINTENANCE, Servers, Settings, Source};
 use crate::rpc::{Error as RpcError, ReadOptions, Reply};
 use crate::service_definition::RawDefinition;
 use agent_env::{Env, MemoryDisk};
@@ -348,7 +347,7 @@ struct TestServers {
     /// Number of reads.
     reads: watch::Sender<u32>,
     /// The servers that are alive.
-    alive: watch::Sender<BTreeSet<(Uuid, u64)>>,
+    alive: watch::Sender<BTreeSet<MemberEpoch>>,
 }
 
 impl TestServers {
@@ -421,7 +420,7 @@ impl Servers for TestServers {
         3
     }
 
-    fn alive(&self) -> BTreeSet<(Uuid, u64)> {
+    fn alive(&self) -> BTreeSet<MemberEpoch> {
         self.alive.borrow().clone()
     }
 
@@ -486,7 +485,7 @@ async fn server_without_data_gets_the_services_soon() {
     assert_eq!(servers.services(), ["web"]);
     let mut attempted = local.inner.attempted.subscribe();
     *servers.store.lock().unwrap() = Store::default();
-    let replacement = BTreeSet::from([(Uuid::from_u128(2), 1)]);
+    let replacement = BTreeSet::from([MemberEpoch::default()]);
     servers.alive.send_replace(replacement);
     let written = async {
         while servers.services().is_empty() {

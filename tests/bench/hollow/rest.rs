@@ -9,9 +9,6 @@ use super::{MINUTE, largest_megabytes, shortened};
 use crate::fleet::Fleet;
 use crate::usage::CpuMark;
 
-/// Largest number of agents whose full syncs are a minute apart, plus up to the same time at random.
-const SMALL_CLUSTER: usize = 128;
-
 #[derive(Clone, Copy)]
 pub(super) struct Rest {
     /// Of the server that uses most.
@@ -27,7 +24,7 @@ impl Rest {
     /// Measures the real agents of a datacenter whose `size` clients have just started.
     pub(super) fn measure(fleet: &Fleet, size: usize) -> Self {
         // From then on the clients compare their services with the catalog.
-        let first_sync = MINUTE * agent_gossip::interval_factor(size, SMALL_CLUSTER);
+        let first_sync = agent::local::full_sync_interval(size);
         sleep(shortened(first_sync).max(MINUTE / 2));
         // They do so once in each such time.
         let time = shortened(first_sync.min(MINUTE * 6)).max(MINUTE / 2);

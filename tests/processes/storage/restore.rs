@@ -1,8 +1,9 @@
 //! Saving a snapshot during an outage, and restoring it into new servers.
 
 use std::fs;
+use std::time::Instant;
 
-use tests::{Cluster, DEADLINE, LAST_RELEASE, SERVERS, released_agent};
+use tests::{Cluster, DEADLINE, LAST_RELEASE, SERVERS, eventually, released_agent};
 
 /// Whether a server has data that the last release could not read.
 fn has_index_offset(cluster: &Cluster, name: &str) -> bool {
@@ -45,6 +46,45 @@ fn watchers_of_a_lost_cluster_see_each_restore_and_the_writes_after_it() {
             .request_within(DEADLINE, "GET", &watch, b"");
         assert_eq!(changed.expect("a response").text(), "later");
     }
+}
+
+#[test]
+fn agents_correct_their_services_after_each_restore_without_the_periodic_sync() {
+    let mut cluster = Cluster::new();
+    let file = cluster.path("state.snap").display().to_string();
+    let server = cluster.address("A");
+    let first_periodic_sync = Instant::now() + agent::local::full_sync_interval(2);
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    cluster["B"].start(&["-retry-join", &server]);
+    cluster["B"].wait_for_leader();
+    let on_both = |path: &str, body: &str| {
+        for name in ["A", "B"] {
+            let path = format!("/v1/agent/service/{path}");
+            let reply = cluster[name].http().put(&path, body).expect("a response");
+            assert_eq!(reply.status, 200, "{name} {path}: {}", reply.text());
+        }
+    };
+    let wait_for_instances = |wanted: [usize; 2]| {
+        eventually("the instances of old and new", || {
+            let found = ["old", "new"].map(|name| {
+                let instances = cluster["A"].json(&format!("/v1/catalog/service/{name}"));
+                instances.as_array().expect("a list").len()
+            });
+            (found == wanted).then_some(()).ok_or(format!("{found:?}"))
+        });
+    };
+    on_both("register", r#"{"Name": "old"}"#);
+    wait_for_instances([2, 0]);
+    cluster["A"].cli(&["snapshot", "save", &file]).success();
+    on_both("deregister/old", "");
+    on_both("register", r#"{"Name": "new"}"#);
+    for _ in 0..2 {
+        wait_for_instances([0, 2]);
+        cluster["A"].cli(&["snapshot", "restore", &file]).success();
+    }
+    wait_for_instances([0, 2]);
+    assert!(Instant::now() < first_periodic_sync);
 }
 
 #[test]

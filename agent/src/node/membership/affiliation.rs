@@ -9,7 +9,9 @@ use uuid::Uuid;
 
 use crate::leader::peers::server_addr;
 use crate::node::{Node, Server};
-use agent_gossip::affiliation::{CLUSTER, MEMBER_OF, RESTORED_FROM, Summary, cluster_of};
+use agent_gossip::affiliation::{
+    CLUSTER, LAST_RESTORE, MEMBER_OF, RESTORED_FROM, Summary, cluster_of,
+};
 use agent_gossip::{Gossip, Status};
 use agent_state::HistoryEvent;
 
@@ -52,21 +54,29 @@ pub(in crate::node) fn offer_summary(node: &Node, server: &Server) {
     }
 }
 
-/// Publishes this server's cluster in its gossip tags, as soon as it belongs to one.
+/// Publishes this server's cluster in its gossip tags, as soon as it belongs to one, and the restores of that cluster.
 pub(in crate::node) async fn publish_cluster(node: Node) {
-    let Some(Server { consensus, .. }) = &node.inner.server else {
+    let Some(Server {
+        consensus, shared, ..
+    }) = &node.inner.server
+    else {
         return;
     };
     let mut cluster = consensus.identity().watch_cluster();
     let mut history = consensus.watch_history();
+    let mut restores = shared.watch_restores();
     loop {
         let own = *cluster.borrow_and_update();
+        let last_restore = *restores.borrow_and_update();
         if let Some(own) = own {
             let lan = &node.inner.gossip;
             let tags = lan.local().tags.clone();
             let mut tags: agent_gossip::Tags =
                 tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect();
             tags.insert(CLUSTER, own.to_string());
+            if last_restore > 0 {
+                tags.insert(LAST_RESTORE, last_restore.to_string());
+            }
             let source = consensus.restored_from();
             let announce_restore = |tags: &mut agent_gossip::Tags| {
                 if let Some(source) = source {
@@ -87,6 +97,7 @@ pub(in crate::node) async fn publish_cluster(node: Node) {
             biased;
             Ok(()) = cluster.changed() => {}
             Ok(()) = history.changed() => {}
+            Ok(()) = restores.changed() => {}
             else => return,
         }
     }
