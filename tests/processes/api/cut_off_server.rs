@@ -1,4 +1,4 @@
-//! A client does not wait on a server that has lost its leader, and says how old a result is if all have.
+//! A client does not wait on a server that it cannot reach or that has lost its leader, and says how old a result is if all have.
 
 use std::process::Command;
 use std::thread;
@@ -99,6 +99,34 @@ fn cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off() {
             found => Err(found),
         });
     }
+}
+
+#[test]
+fn a_client_that_cannot_reach_the_leader_is_served_through_a_follower() {
+    if !in_own_network(
+        "api::cut_off_server::a_client_that_cannot_reach_the_leader_is_served_through_a_follower",
+    ) {
+        return;
+    }
+    let mut cluster = Cluster::formed();
+    let leader = cluster.leader_among(&SERVERS);
+    cut(&cluster["D"], &cluster[&*leader]);
+    let (a, settings) = (
+        cluster.address("A"),
+        r#"performance { rpc_hold_timeout = "60s" }"#,
+    );
+    cluster["D"].start(&["-retry-join", &a, "-hcl", settings]);
+    let client = &cluster["D"];
+    client.wait_for_leader();
+
+    client.put("/v1/kv/k", "relayed");
+    assert_eq!(client.value("k", "consistent").as_deref(), Some("relayed"));
+    assert_eq!(
+        client.json("/v1/agent/connect/ca/leaf/web")["Service"],
+        "web"
+    );
+    let address = cluster[&*leader].server_address();
+    client.wait_for_line(&format!("cannot reach the leader at {address}"));
 }
 
 #[test]

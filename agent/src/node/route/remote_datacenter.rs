@@ -169,7 +169,7 @@ impl Node {
     }
 
     /// Answers [`Request::InDatacenter`]. It is forwarded to the leader or the other datacenter if necessary, unlike
-    /// requests of this datacenter's nodes, which find the leader themselves.
+    /// other requests, whose senders find the leader themselves.
     pub(super) async fn answer_in(
         &self,
         datacenter: &str,
@@ -226,6 +226,12 @@ impl Node {
             | Request::VerifyState
             | Request::StateUsage { .. }
             | Request::ReplicationStatus) => node.call_leader(request).await,
+            // From a client that cannot reach its leader.
+            request @ (Request::SignLeaf(_) | Request::SetCa(_))
+                if datacenter == own && !forwarded =>
+            {
+                node.call_leader(request).await
+            }
             // Requests with which servers form a cluster or replicate the log stay within a datacenter.
             _ => Err(Error::Refused(
                 "this request is not allowed from another datacenter".to_owned(),
