@@ -84,17 +84,16 @@ test-all: export KILLS := 200
 ## `lint`, `docs` and `test`, with the variants: ignored tests, more seeds, three nodes
 test-all: lint docs test
 
-# The programs come first: tests of real processes start them from target/debug. Examples in documentation are no tests here,
+# Tests of real processes start the programs from target/debug. Examples in documentation are no tests here,
 # and looking for them takes a minute: hence `--tests`.
 # If test-kube follows, its Kubernetes is installed while these tests wait. test-kube repeats an attempt that failed.
 ## The part of `test` that needs no Kubernetes
 test-local: prepare
-	$(TIMED) step "build programs" $(CARGO) build $(PROGRAMS)
-	$(TIMED) step "build tests" $(CARGO) test --workspace --locked --tests --no-run
+	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) --tests
 	CARGO=$(CARGO) $(TIMED) step "build release 0.3.0" tests/releases/build 0.3.0
 	tests/simulation/bugs/run check
 	$(call needs,test test-all test-kube,nice -n 19 tests/kube/testbed tools >/dev/null 2>&1 &)
-	$(CARGO) test --workspace --locked --tests $(RUNNER) -- $(TEST_OPTIONS) $$(tests/skipped $(TEST_OPTIONS))
+	tests/overlap $(CARGO) test --workspace --locked --tests -- $(TEST_OPTIONS) $$(tests/skipped $(TEST_OPTIONS))
 
 ## The end-to-end tests, on kind or, without Docker, on tests/kube/bare
 ## KUBE_TESTS=admission: only tests with this in their name
@@ -171,7 +170,8 @@ lint: prepare
 	$(TIMED) step "clippy" $(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 	@# --all-targets leaves out a target with `test = false`.
 	$(CARGO) clippy --workspace --test kube --locked -- -D warnings
-	$(TIMED) step "build programs" $(CARGO) build $(PROGRAMS)
+	@# Together with the tests that follow, no core idles while one large crate is compiled.
+	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) $(call needs,test test-all test-local,--tests)
 	@for crd in $(CRDS); do \
 	    target/debug/operator crd $$(basename $$crd .yaml) | diff -u $$crd - || exit 1; \
 	done
