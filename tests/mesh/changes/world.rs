@@ -54,8 +54,7 @@ impl World {
                 entries::sources(&mut Random::new(0), service, "deny"),
             );
         }
-        let listener = json!({"Port": 7000, "Protocol": "http", "Services": [{"Name": "api"}, {"Name": "files"}]});
-        server.entry(json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]}));
+        server.entry(edge_entry(7000));
 
         let (mut ips, mut backends) = (BTreeMap::new(), Vec::new());
         let version = |name: &str| json!({"Meta": {"version": name}});
@@ -237,19 +236,29 @@ impl World {
         self.change_host_name();
         wait_for(self, "web");
         wait_for(self, "edge");
-        self.envoys["edge"].signal(Signal::STOP);
-        self.change_host_name();
-        wait_for(self, "web");
-        self.mesh.cluster["B"].kill();
-        start_client(&mut self.mesh, &self.server);
-        self.change_host_name();
-        wait_for(self, "web");
-        let edge = &self.envoys["edge"];
-        edge.signal(Signal::CONT);
-        wait_until("it has got both versions", || {
-            edge.stat("^cluster_manager.cluster_modified$") >= 3
-        });
-        edge.stat("^cluster.*api.*update_empty$")
+        let modified = |edge: &Envoy| edge.stat("^cluster_manager.cluster_modified$");
+        // The agent may be killed before it has sent to `edge` what `web` has. Then `edge` sees no change.
+        for port in 7001..7010 {
+            let before = modified(&self.envoys["edge"]);
+            self.envoys["edge"].signal(Signal::STOP);
+            self.change_host_name();
+            wait_for(self, "web");
+            self.mesh.cluster["B"].kill();
+            self.server.entry(edge_entry(port));
+            start_client(&mut self.mesh, &self.server);
+            self.change_host_name();
+            wait_for(self, "web");
+            let edge = &self.envoys["edge"];
+            edge.signal(Signal::CONT);
+            wait_until("it has the listener of the next stream", || {
+                edge.admin_text("/listeners").contains(&format!(":{port}"))
+            });
+            wait_for(self, "edge");
+            if modified(edge) >= before + 2 {
+                return edge.stat("^cluster.*api.*update_empty$");
+            }
+        }
+        panic!("edge has never got both versions of the cluster");
     }
 
     /// Compares each proxy with one that starts now. Both can listen on one port.
@@ -389,6 +398,12 @@ impl World {
             }
         }
     }
+}
+
+fn edge_entry(port: u16) -> Value {
+    let listener =
+        json!({"Port": port, "Protocol": "http", "Services": [{"Name": "api"}, {"Name": "files"}]});
+    json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]})
 }
 
 fn start_client(mesh: &mut Mesh, server: &Api) -> Api {
