@@ -86,15 +86,15 @@ pub trait Servers: Send + Sync + 'static {
     fn nodes(&self) -> usize;
     /// Whether a server is known, which may have a leader soon.
     fn are_known(&self) -> bool;
-    /// The epochs of this node, and of each server that is alive.
-    fn alive(&self) -> BTreeSet<MemberEpoch>;
+    /// The periods of this node, and of each server that is alive.
+    fn alive(&self) -> BTreeSet<MemberPeriod>;
     /// Waits until further servers may be available, or [`Servers::alive`] may have changed.
     fn servers_changed(&self) -> BoxFuture<'_, ()>;
 }
 
 /// A period in the life of a member. When a new one begins, the catalog may no longer have what this agent has written.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct MemberEpoch {
+pub struct MemberPeriod {
     /// The node id.
     pub id: Uuid,
     /// New after a restart, and after the member was declared failed.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Local, MemberEpoch, Servers};
+use super::{Local, MemberPeriod, Servers};
 use crate::rpc::{Consistency, Error, ReadOptions, Reply};
 use agent_env::Backoff;
 use agent_gossip::interval_factor;
@@ -151,15 +151,15 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
             () = tokio::time::sleep_until(full_sync_at) => {}
             _ = version.changed() => {}
             // The server may have lost its data or restored a snapshot, or this node was removed while it was taken for dead.
-            () = new_epoch(&*servers, &mut known) => {
+            () = new_period(&*servers, &mut known) => {
                 full_sync_at = full_sync_at.min(Instant::now() + stagger(&*servers, &*random));
             }
         }
     }
 }
 
-/// Waits until a server or this node is alive in an epoch that is not in `known`, and updates `known`.
-async fn new_epoch(servers: &dyn Servers, known: &mut BTreeSet<MemberEpoch>) {
+/// Waits until a server or this node is alive in a period that is not in `known`, and updates `known`.
+async fn new_period(servers: &dyn Servers, known: &mut BTreeSet<MemberPeriod>) {
     loop {
         // Subscribes before it looks, or a change in between would be lost.
         let changed = servers.servers_changed();

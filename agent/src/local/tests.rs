@@ -11,7 +11,9 @@ use futures::future::{BoxFuture, FutureExt as _, ready};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{CatalogToken, Error, Local, MemberEpoch, NODE_MAINTENANCE, Servers, Settings, Source};
+use super::{
+    CatalogToken, Error, Local, MemberPeriod, NODE_MAINTENANCE, Servers, Settings, Source,
+};
 use crate::rpc::{Error as RpcError, ReadOptions, Reply};
 use crate::service_definition::RawDefinition;
 use agent_env::{Env, MemoryDisk};
@@ -347,7 +349,7 @@ struct TestServers {
     /// Number of reads.
     reads: watch::Sender<u32>,
     /// The servers that are alive.
-    alive: watch::Sender<BTreeSet<MemberEpoch>>,
+    alive: watch::Sender<BTreeSet<MemberPeriod>>,
 }
 
 impl TestServers {
@@ -420,7 +422,7 @@ impl Servers for TestServers {
         3
     }
 
-    fn alive(&self) -> BTreeSet<MemberEpoch> {
+    fn alive(&self) -> BTreeSet<MemberPeriod> {
         self.alive.borrow().clone()
     }
 
@@ -485,7 +487,7 @@ async fn server_without_data_gets_the_services_soon() {
     assert_eq!(servers.services(), ["web"]);
     let mut attempted = local.inner.attempted.subscribe();
     *servers.store.lock().unwrap() = Store::default();
-    let replacement = BTreeSet::from([MemberEpoch::default()]);
+    let replacement = BTreeSet::from([MemberPeriod::default()]);
     servers.alive.send_replace(replacement);
     let written = async {
         while servers.services().is_empty() {

@@ -10,7 +10,7 @@ use super::{Error, Node, ReadOptions, Reply};
 use crate::config::Config;
 use crate::leader::own_row;
 use crate::leader::peers::server_addr;
-use crate::local::{CatalogToken, MemberEpoch, Servers, Settings};
+use crate::local::{CatalogToken, MemberPeriod, Servers, Settings};
 use crate::tls::Tls;
 use agent_gossip::Status;
 use agent_gossip::affiliation::LAST_RESTORE;
@@ -124,13 +124,13 @@ impl Servers for Node {
         self.inner.server.is_some() || !self.alive_servers().is_empty()
     }
 
-    fn alive(&self) -> BTreeSet<MemberEpoch> {
+    fn alive(&self) -> BTreeSet<MemberPeriod> {
         let members = self.servers();
         let servers = members.iter().filter(|m| server_addr(m).is_some());
         servers
             .filter(|m| m.status == Status::Alive)
             .chain([&self.inner.gossip.local()])
-            .map(|m| MemberEpoch {
+            .map(|m| MemberPeriod {
                 id: m.id,
                 generation: m.generation,
                 last_restore: m.tags.get(LAST_RESTORE).and_then(|tag| tag.parse().ok()),
