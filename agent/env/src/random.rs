@@ -1,4 +1,5 @@
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use rand::{TryRng as _, rngs::SysRng};
 use uuid::Uuid;
@@ -19,6 +20,12 @@ pub trait Random: Send + Sync {
     /// A random number in `0..bound`; 0 if `bound` is 0.
     fn below(&self, bound: u64) -> u64 {
         bounded(bound, self.next_u64())
+    }
+
+    /// A random duration below `max`, in whole microseconds.
+    fn time_below(&self, max: Duration) -> Duration {
+        let max = u64::try_from(max.as_micros()).unwrap_or(u64::MAX);
+        Duration::from_micros(self.below(max))
     }
 }
 

@@ -117,13 +117,13 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
             Ok(()) if all => {
                 short.reset();
                 let interval = full_sync_interval(servers.nodes());
-                full_sync_at = Instant::now() + interval + below(&*random, interval);
+                full_sync_at = Instant::now() + interval + random.time_below(interval);
             }
             Ok(()) => {}
             Err(failure) => {
                 tracing::warn!(target: "agent", "failed to sync with the catalog, will retry: {failure}");
                 full_sync_at = Instant::now();
-                let mut pause = RETRY + below(&*random, RETRY);
+                let mut pause = RETRY + random.time_below(RETRY);
                 if matches!(failure, Failure::Node(Error::Denied(_) | Error::Unknown)) {
                     pause = pause.min(short.next_pause(&*random));
                 }
@@ -177,13 +177,7 @@ async fn new_period(servers: &dyn Servers, known: &mut BTreeSet<MemberPeriod>) {
 fn stagger(servers: &dyn Servers, random: &dyn agent_env::Random) -> Duration {
     let nodes = u32::try_from(servers.nodes()).unwrap_or(u32::MAX);
     let max = STAGGER_PER_NODE.saturating_mul(nodes).min(STAGGER_MAX);
-    below(random, max.max(STAGGER_PER_NODE_MIN.saturating_mul(nodes)))
-}
-
-/// A random duration below `max`.
-fn below(random: &dyn agent_env::Random, max: Duration) -> Duration {
-    let max = u64::try_from(max.as_micros()).unwrap_or(u64::MAX);
-    Duration::from_micros(random.below(max))
+    random.time_below(max.max(STAGGER_PER_NODE_MIN.saturating_mul(nodes)))
 }
 
 /// Compares the agent's services and checks with the catalog, then writes the differences.

@@ -10,6 +10,7 @@ use super::join_again::{join_again, join_wan_again};
 use crate::config::Bootstrap;
 use crate::discovery;
 use crate::node::Node;
+use agent_env::Random;
 use agent_gossip::{Gossip, Status};
 
 /// A gossip pool.
@@ -216,7 +217,12 @@ impl Node {
                     tracing::warn!(target: "agent", "({pool}) join failed, will retry: retry_interval={interval:?}");
                 }
             }
-            tokio::time::sleep(interval).await;
+            // `retry_max` attempts take a time on which the configuration counts.
+            let pause = match max_attempts {
+                0 => self.join_pause(interval),
+                _ => interval,
+            };
+            tokio::time::sleep(pause).await;
             answers = self.join_all(pool, addresses).await;
             report(answers);
             attempts += 1;
@@ -228,6 +234,14 @@ impl Node {
         true
     }
 
+    /// The pause before the next join. That of a client has jitter, because thousands may have failed together.
+    pub(super) fn join_pause(&self, interval: Duration) -> Duration {
+        if self.inner.config.server {
+            return interval;
+        }
+        with_jitter(interval, &*self.inner.env.random)
+    }
+
     /// Whether other members of the pool are alive.
     fn has_company(&self, pool: Pool) -> bool {
         let members = self.pool(pool).map(|(gossip, _)| gossip.member_list());
@@ -235,8 +249,28 @@ impl Node {
     }
 }
 
+/// A random time in the second half of `interval`.
+fn with_jitter(interval: Duration, random: &dyn Random) -> Duration {
+    interval - random.time_below(interval / 2)
+}
+
 fn log_rejoined(nodes: usize) {
     if nodes > 0 {
         tracing::info!(target: "serf", "re-joined to previously known nodes: number_of_nodes={nodes}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_env::SeededRandom;
+
+    use super::*;
+
+    #[test]
+    fn clients_that_failed_together_retry_at_different_times_within_the_interval() {
+        let random = SeededRandom::new(1);
+        let pause = |_| with_jitter(Duration::from_secs(30), &random).as_secs();
+        let seconds: std::collections::BTreeSet<u64> = (0..1000).map(pause).collect();
+        assert_eq!(seconds, (15..30).collect());
     }
 }

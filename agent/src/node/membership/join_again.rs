@@ -52,7 +52,7 @@ pub(in crate::node) async fn join_again(node: &Node) {
             continue;
         }
         // A server that only restarts returns by itself.
-        tokio::time::sleep(interval).await;
+        tokio::time::sleep(node.join_pause(interval)).await;
         run_round(node, Pool::Lan, &config.retry_join, plan()).await;
     }
 }
