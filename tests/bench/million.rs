@@ -99,15 +99,15 @@ pub(crate) fn measure() -> Vec<Row> {
             });
         });
         rows.push(longest);
-        rows.extend(during(probe, "a snapshot is taken", || {
+        // Its time would include the wait for the log to grow.
+        let [_, longest] = during(probe, "a snapshot is taken", || {
             beside(&cluster[&leader], |leader| {
-                let before = snapshot_index(leader);
-                eventually("a snapshot is taken", || match snapshot_index(leader) {
-                    index if index > before => Ok(()),
-                    index => Err(index),
-                });
+                // The first may be nearly complete by now.
+                wait_for_snapshot(leader);
+                wait_for_snapshot(leader);
             });
-        }));
+        });
+        rows.push(longest);
         rows.extend(during(
             probe,
             "a follower that was away receives all",
@@ -157,6 +157,14 @@ fn beside(server: &Agent, work: impl FnOnce(&Agent)) {
         }
         work(server);
         stop.store(true, Ordering::Relaxed);
+    });
+}
+
+fn wait_for_snapshot(server: &Agent) {
+    let before = snapshot_index(server);
+    eventually("a snapshot is taken", || match snapshot_index(server) {
+        index if index > before => Ok(()),
+        index => Err(index),
     });
 }
 
