@@ -52,11 +52,11 @@ help:
 	    n { sub(/:.*/, ""); for (i = 0; i < n; i++) printf "%-18s %s\n", i ? "" : $$0, text[i]; n = 0 }' $(MAKEFILE_LIST)
 
 # In a terminal it goes on until Ctrl-C, so that one can kill agents and watch. Otherwise it ends by itself.
-# With the profile of the tests: whichever runs second finds most of its work done.
+# It shares the compiled dependencies with the tests. Incremental compilation and line tables would only delay the first cluster.
 ## Builds both binaries, and forms a cluster on this machine by the manual bootstrap
 demo:
 	@tests/setup build
-	$(CARGO) build $(PROGRAMS)
+	CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false $(CARGO) build $(PROGRAMS)
 	@if [ -t 1 ]; then \
 	    exec target/debug/operator local up --dir $(DEMO_DIR); \
 	else \
