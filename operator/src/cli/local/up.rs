@@ -156,7 +156,8 @@ struct Up {
     ever_steady: bool,
     /// Why nothing happens, as it was printed.
     rests: Option<String>,
-    failure: Option<String>,
+    /// The last step and its error, if it failed. A retry prints only a new error.
+    failure: Option<(Step, String)>,
     kept: Option<(ConsulClusterStatus, Instant)>,
 }
 
@@ -306,7 +307,9 @@ impl Up {
 
     /// Carries out a step and returns the delay before the next observation.
     async fn carry_out(&mut self, step: &Step, observed: &Observed) -> Duration {
-        if self.failure.is_none() {
+        let last_error = self.failure.take().filter(|(failed, _)| failed == step);
+        let last_error = last_error.map(|(_, error)| error);
+        if last_error.is_none() {
             if let Step::RestartFirstWithoutBootstrap { .. } = step {
                 self.progress.step(&verified(&ClusterState::new(
                     self.local.desired(),
@@ -317,7 +320,6 @@ impl Up {
         }
         match self.local.apply(step).await {
             Ok(()) => {
-                self.failure = None;
                 if let Step::Join { .. } = step {
                     self.progress
                         .detail("Successfully joined cluster by contacting 1 nodes.");
@@ -326,10 +328,10 @@ impl Up {
             }
             Err(error) => {
                 let text = error.to_string();
-                if self.failure.as_ref() != Some(&text) {
+                if last_error.as_ref() != Some(&text) {
                     self.progress.detail(&format!("failed, retrying: {text}"));
-                    self.failure = Some(text);
                 }
+                self.failure = Some((step.clone(), text));
                 RETRY_INTERVAL
             }
         }

@@ -50,6 +50,23 @@ fn bootstrap_continues_after_killing_the_operator_at_every_step() {
 }
 
 #[test]
+fn the_step_after_a_failed_one_is_printed() {
+    let cluster = LocalCluster::new("{servers: 1}");
+    let _up = cluster.up();
+    cluster.wait_until_steady(1);
+    cluster.write("{servers: 1, config: {log_level: loud}}");
+    eventually("the reload fails", || {
+        let log = cluster.log();
+        log.contains("failed, retrying").then_some(()).ok_or(log)
+    });
+    cluster.write("{servers: 1, clients: 1}");
+    cluster.wait_for("the client runs", |status| status["clients"] == 1);
+    let log = cluster.log();
+    assert!(log.contains("start client demo-client-0"), "{log}");
+    assert_eq!(log.matches("reload demo-server-0").count(), 1, "{log}");
+}
+
+#[test]
 #[ignore = "make test-all"]
 fn random_kills_lose_no_acknowledged_write() {
     const ROUNDS: usize = 60;
