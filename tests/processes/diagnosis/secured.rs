@@ -204,7 +204,8 @@ fn a_stray_server_that_knows_no_token_joins_the_cluster() {
     cluster["B"].start(&["-server", "-retry-join", &a]);
     wait_for_problem(&cluster, ("A", ROOT), "has 2 servers");
     cluster["C"].start(&["-server", "-bootstrap"]);
-    cluster["C"].wait_for_line("cluster leadership acquired");
+    // It leads before it has stored the cluster ID. Without that it would join the pool, and rejoin it by itself.
+    cluster["C"].wait_for_line("consul: formed cluster");
     cluster["C"].kill();
     cluster["C"].start(&["-server", "-retry-join", &a]);
 
