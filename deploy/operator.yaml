@@ -8,7 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -17,7 +17,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources: [consulclusters]
@@ -121,7 +121,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -150,7 +150,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -175,7 +175,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -194,7 +194,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -212,7 +212,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -231,7 +231,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   selector:
     app.kubernetes.io/name: consulcluster-operator
@@ -249,7 +249,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   replicas: 1
   # The old pod releases the Lease when it ends, so a second one would not help during an update.
@@ -279,12 +279,12 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: "ghcr.io/consulcluster/operator:0.4.0"
+          image: "ghcr.io/consulcluster/operator:0.5.0"
           imagePullPolicy: IfNotPresent
           args: [run, --lease-name, consulcluster-operator]
           env:
             - name: OPERATOR_AGENT_IMAGE
-              value: "ghcr.io/consulcluster/agent:0.4.0"
+              value: "ghcr.io/consulcluster/agent:0.5.0"
             - name: OPERATOR_LEADER_ELECT
               value: "true"
             - name: OPERATOR_LOG
