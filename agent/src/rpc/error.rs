@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use agent_env::{Shortage, ShortageError};
 
+/// How the reason of a write that the quota refuses begins. Agents of 0.4.0 know no variant for it.
+const QUOTA_EXCEEDED: &str = "state quota exceeded: ";
+
 /// Why a request to the cluster failed. Append only: the variant's number is its wire form.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Error {
@@ -61,6 +64,24 @@ pub enum Error {
 }
 
 impl Error {
+    /// The error of a write that the quota of the state refuses.
+    pub fn quota_exceeded(detail: &str) -> Self {
+        Self::Refused(format!("{QUOTA_EXCEEDED}{detail}"))
+    }
+
+    /// Whether the quota of the state has refused the write.
+    pub fn is_quota_exceeded(&self) -> bool {
+        matches!(self, Self::Refused(why) if why.starts_with(QUOTA_EXCEEDED))
+    }
+
+    /// Whether a rate limit has refused the request: that of a token, an address, a server or this agent.
+    pub fn is_rate_limited(&self) -> bool {
+        matches!(
+            self,
+            Self::RateExceeded | Self::LeaderRateExceeded | Self::CallRateExceeded
+        )
+    }
+
     /// Whether the token does not exist, or has expired.
     pub fn is_unknown_token(&self) -> bool {
         matches!(self, Self::Denied(why) if !why.starts_with("Permission denied") && why.contains("ACL not found"))

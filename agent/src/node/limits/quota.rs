@@ -197,11 +197,11 @@ impl Server {
         Ok(usage)
     }
 
-    /// The error of a write that the quota refuses. Agents of 0.3.0 know no variant for it.
+    /// The error of a write that the quota refuses.
     pub(in crate::node) async fn quota_refusal(&self, caller: &Caller) -> Error {
         self.detailed_usage(caller).await.map_or_else(|error| error, |usage| {
-            Error::Refused(format!(
-                "state quota exceeded: nothing was written. {} Delete what is not needed, or raise the quota: 'agent status' says how",
+            Error::quota_exceeded(&format!(
+                "nothing was written. {} Delete what is not needed, or raise the quota: 'agent status' says how",
                 usage.summary()
             ))
         })
