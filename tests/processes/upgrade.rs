@@ -7,4 +7,5 @@ mod migration;
 mod mixed_versions;
 mod packages;
 mod protocol_versions;
+mod registrations;
 mod released_names;

@@ -9,9 +9,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tests::{Agent, Cluster, eventually, released_agent};
 
+use super::registrations::{self, CLIENT_ACLS, ROOT};
+
 /// Configuration of the server that makes the data, and of those that open it.
 const CONFIG: &str = r#"{"raft_snapshot_threshold": 100, "raft_trailing_logs": 20,
-    "acl": {"enabled": true, "tokens": {"initial_management": "root", "default": "root"}}}"#;
+    "history": {"enabled": true, "max_age": "876000h", "exclude_prefixes": ["k/1"]},
+    "acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root", "default": "root"}}}"#;
 
 /// The history of the servers, which a restore does not replace.
 const HISTORY: &str = "/v1/internal/ui/cluster#/History";
@@ -19,8 +22,11 @@ const HISTORY: &str = "/v1/internal/ui/cluster#/History";
 /// The cluster whose snapshot was restored. It is kept with the epochs, outside the state.
 const RESTORED_FROM: &str = "/v1/agent/self#/Member/Tags/restored_from";
 
+/// Whether the quota refuses writes, which depends on the release that formed the cluster.
+const QUOTA: &str = "/v1/operator/usage/state#/IsEnforced";
+
 /// Requests whose answers are recorded, each with the JSON pointer of the part that does not change with time.
-const RECORDED: [&str; 31] = [
+const RECORDED: [&str; 36] = [
     "/v1/catalog/node/in-snapshot",
     "/v1/catalog/node/in-log",
     "/v1/health/node/in-snapshot",
@@ -50,6 +56,11 @@ const RECORDED: [&str; 31] = [
     "/v1/acl/binding-rules",
     "/v1/connect/ca/roots#/ActiveRootID",
     "/v1/connect/ca/configuration#/Config",
+    "/v1/history/kv/in-snapshot/?recurse",
+    "/v1/history/kv/in-log/?recurse",
+    "/v1/history/kv/k/3",
+    "/v1/history/config/rate-limit/global",
+    QUOTA,
     HISTORY,
     RESTORED_FROM,
 ];
@@ -132,6 +143,10 @@ fn remove_indexes(value: &mut Value) {
 
 #[track_caller]
 fn assert_answers(agent: &Agent, answers: &BTreeMap<String, Value>) {
+    eventually("the leader has computed its quota", || {
+        let usage = agent.json("/v1/operator/usage/state");
+        usage["QuotaBytes"].as_u64().ok_or(usage)
+    });
     for (request, recorded) in answers {
         let found = answer(agent, request);
         assert!(
@@ -214,6 +229,9 @@ fn data_dirs_of_every_release_open_with_all_data() {
         assert_answers(&cluster["A"], &recorded_answers(&release));
         // The server accepts writes, and keeps them after a restart.
         cluster["A"].put("/v1/kv/new", "x");
+        let [old, new] = ["k/4", "new"]
+            .map(|key| answer(&cluster["A"], &format!("/v1/kv/{key}#/0/ModifyIndex")));
+        assert!(new.as_u64() > old.as_u64(), "index {new} follows {old}");
         cluster["A"].kill();
         cluster["A"].start(&["-server"]);
         cluster["A"].wait_for_line("consul: cluster leadership acquired");
@@ -241,6 +259,49 @@ fn clients_of_every_release_keep_their_cluster_and_their_services() {
 }
 
 #[test]
+fn clients_of_every_release_keep_their_checks_results_and_tokens() {
+    let mut releases = releases();
+    releases.retain(|release| release.join("client.json").exists());
+    assert!(!releases.is_empty());
+    for release in releases {
+        println!("{}", release.display());
+        let recorded = fs::read(release.join("client.json")).expect("a readable file");
+        let recorded: Value = serde_json::from_slice(&recorded).expect("JSON");
+        let mut cluster = cluster_for(&release);
+        copy(&release.join("data"), &cluster["A"].data);
+        copy(&release.join("client"), &cluster["B"].data);
+        cluster["A"].start(&["-server"]);
+        wait_until_set_up(&cluster["A"]);
+        let server = cluster.address("A");
+        // The first start may convert the files.
+        for _ in 0..2 {
+            cluster["B"].start(&["-retry-join", &server, CLIENT_ACLS]);
+            cluster["B"].wait_for_token(ROOT);
+            let found = registrations::registered(&cluster["B"]);
+            assert!(
+                includes(&found, &recorded),
+                "{found:#}\nlacks a part of {recorded:#}"
+            );
+            for table in ["services", "checks"] {
+                let count = |of: &Value| of[table].as_object().expect("a map").len();
+                assert_eq!(count(&found), count(&recorded), "{found:#}");
+            }
+            // The catalog lacks the client, so this needs the stored tokens of the registrations.
+            registrations::wait_until_synced(&cluster["B"]);
+            eventually("the stored agent token writes the node", || {
+                let node = answer(&cluster["A"], "/v1/catalog/node/B#/Node");
+                node["TaggedAddresses"]["lan"]
+                    .is_string()
+                    .then_some(())
+                    .ok_or(node)
+            });
+            cluster["B"].kill();
+            cluster["A"].put("/v1/catalog/deregister", r#"{"Node": "B"}"#);
+        }
+    }
+}
+
+#[test]
 fn snapshots_of_every_release_are_restored_with_all_data() {
     for release in releases() {
         println!("{}", release.display());
@@ -261,6 +322,9 @@ fn snapshots_of_every_release_are_restored_with_all_data() {
         let mut answers = recorded_answers(&release);
         answers.remove(HISTORY);
         answers.remove(RESTORED_FROM);
+        answers.remove(QUOTA);
+        // A saved snapshot has no old values.
+        answers.retain(|request, _| !request.starts_with("/v1/history/"));
         answers.values_mut().for_each(remove_indexes);
         assert_answers(&cluster["A"], &answers);
     }
@@ -278,7 +342,7 @@ fn wait_until_set_up(agent: &Agent) {
     });
 }
 
-/// Writes rows with this name into the tables of the catalog, the service mesh and the ACLs, and rotates the CA.
+/// Writes rows with this name into the tables of the catalog, the service mesh, the history and the ACLs, and rotates the CA.
 fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
     let write = |method: &str, path: &str, body: Value| {
         let reply = agent
@@ -322,6 +386,19 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
     ] {
         put("/v1/config", entry);
     }
+    let accessor = "-accessor-id=55555555-5555-4555-8555-555555555555";
+    for client in ["-address=192.0.2.7", accessor] {
+        agent
+            .cli(&["operator", "limit", client, "-rate=10"])
+            .success();
+    }
+    let [undone, purged] = ["undone", "purged"].map(|key| format!("{name}/{key}"));
+    for key in [&undone, &purged] {
+        agent.put(&format!("/v1/kv/{key}"), "first");
+        agent.put(&format!("/v1/kv/{key}"), "second");
+    }
+    agent.cli(&["kv", "undo", "-yes", &undone]).success();
+    write("DELETE", &format!("/v1/history/kv/{purged}"), Value::Null);
     let query = json!({"Name": name, "Service": {"Service": name}});
     write("POST", "/v1/query", query);
     let rules = r#"key_prefix "" { policy = "read" }"#;
@@ -344,13 +421,18 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
     );
 }
 
-/// Restores the snapshot of another cluster into A, and restarts it, so that its epochs have a restore and two terms.
+/// Restores the snapshot of another cluster into A, and restarts it, so that its epochs have a restore and two terms,
+/// and its indexes are raised. The client B is left as a member of the other cluster.
 fn write_epochs(cluster: &mut Cluster, program: &Path) {
     let file = cluster.path("other.snap").display().to_string();
     cluster["C"].set_program(program);
     cluster["C"].start(&["-server", "-bootstrap"]);
     wait_until_set_up(&cluster["C"]);
     cluster["C"].cli(&["snapshot", "save", &file]).success();
+    let other = cluster.address("C");
+    cluster["B"].set_program(program);
+    cluster["B"].start(&["-retry-join", &other]);
+    kill_client_of(cluster, "C");
     cluster["C"].kill();
     cluster["A"].cli(&["snapshot", "restore", &file]).success();
     cluster["A"].kill();
@@ -358,24 +440,29 @@ fn write_epochs(cluster: &mut Cluster, program: &Path) {
     wait_until_set_up(&cluster["A"]);
 }
 
-/// Lets a client with a service join A, and copies its data folder as it is when the client is killed.
-fn write_client(cluster: &mut Cluster, program: &Path, to: &Path) {
-    let (a, id) = (cluster.address("A"), contents(&cluster["A"]).cluster);
-    cluster["B"].set_program(program);
-    cluster["B"].start(&["-retry-join", &a]);
-    cluster["B"].wait_for_leader();
-    let service = r#"{"Name": "web", "Port": 81, "Connect": {"SidecarService": {}}}"#;
-    let registered = cluster["B"]
-        .http()
-        .put("/v1/agent/service/register", service);
-    assert_eq!(registered.expect("an answer").status, 200);
+/// Kills B once it has stored the cluster of this server.
+fn kill_client_of(cluster: &mut Cluster, server: &str) {
+    let id = cluster[server]
+        .info("consul", "cluster_id")
+        .expect("an answer");
     eventually("the client has stored its cluster", || {
         let stored = fs::read(cluster["B"].data.join("serf/local.snapshot")).unwrap_or_default();
         let stored = String::from_utf8_lossy(&stored).into_owned();
         stored.contains(&id).then_some(()).ok_or(stored)
     });
     cluster["B"].kill();
-    copy(&cluster["B"].data, to);
+}
+
+/// Lets B follow the restore to A and register everything, and copies its data folder as it is when B is killed.
+fn write_client(cluster: &mut Cluster, release: &Path) {
+    let server = cluster.address("A");
+    cluster["B"].start(&["-retry-join", &server, CLIENT_ACLS]);
+    registrations::set_agent_token(&cluster["B"]);
+    registrations::register_all(&cluster["B"]);
+    let registered = registrations::registered(&cluster["B"]);
+    fs::write(release.join("client.json"), format!("{registered:#}\n")).expect("a writable folder");
+    kill_client_of(cluster, "A");
+    copy(&cluster["B"].data, &release.join("client"));
 }
 
 /// Makes the data folder and the snapshot of the release that `DATA_DIR_OF` names, with that release's agent.
@@ -394,6 +481,12 @@ fn make_the_data_dir_of_a_release() {
     wait_until_set_up(&cluster["A"]);
     write_epochs(&mut cluster, &binary);
     let agent = &cluster["A"];
+    agent.wait_for_token(ROOT);
+    eventually("the history is on", || {
+        let reply = agent.get("/v1/history/kv/k");
+        (reply.status == 200).then_some(()).ok_or(reply.text())
+    });
+    registrations::create_tokens(agent);
     write_rows(agent, "in-snapshot", 384);
     for number in 0..150 {
         agent.put(&format!("/v1/kv/k/{number}"), &format!("value {number}"));
@@ -430,7 +523,7 @@ fn make_the_data_dir_of_a_release() {
     // After the copy, so that the server of a test looks for no client.
     cluster["A"].start(&["-server"]);
     wait_until_set_up(&cluster["A"]);
-    write_client(&mut cluster, &binary, &folder.join("client"));
+    write_client(&mut cluster, &folder);
     for entry in fs::read_dir(folder.join("data/raft/wal")).expect("a log") {
         let path = entry.expect("a readable folder").path();
         // Log files are filled with zeros in advance. The zeros need not be kept.
