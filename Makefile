@@ -90,7 +90,7 @@ test-all: lint docs test
 ## The part of `test` that needs no Kubernetes
 test-local: prepare
 	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) --tests
-	CARGO=$(CARGO) $(TIMED) step "build release 0.3.0" tests/releases/build 0.3.0
+	CARGO=$(CARGO) $(TIMED) step "build release 0.4.0" tests/releases/build 0.4.0
 	tests/simulation/bugs/run check
 	$(call needs,test test-all test-kube,nice -n 19 tests/kube/testbed tools >/dev/null 2>&1 &)
 	tests/overlap $(CARGO) test --workspace --locked --tests -- $(TEST_OPTIONS) $$(tests/skipped $(TEST_OPTIONS))

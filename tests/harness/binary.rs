@@ -14,7 +14,7 @@ fn folder() -> PathBuf {
 }
 
 /// The release before this one, which `make test` builds.
-pub const LAST_RELEASE: &str = "0.3.0";
+pub const LAST_RELEASE: &str = "0.4.0";
 
 /// Path of the agent of an earlier release.
 ///

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tests::{
-    Invariants, KubeLoad, Options, Resource, TestEnv, Watch, Writers, longest_gap, outages,
-    unexpected_failures,
+    Invariants, KubeLoad, LAST_RELEASE, Options, Resource, TestEnv, Watch, Writers, longest_gap,
+    outages, unexpected_failures,
 };
 
 /// Creates a cluster of three servers, with invariant checks and a watch of its pods.
@@ -67,10 +67,10 @@ fn writes_fail_only_at_the_server_that_is_replaced() {
     rules.finish();
 }
 
-/// Forms a cluster with the agents of release 0.3.0, and lets the operator replace them with today's under load. Returns the
+/// Forms a cluster with the agents of the last release, and lets the operator replace them with today's under load. Returns the
 /// new spec.
 fn upgrade_agents(env: &TestEnv) -> (Value, Writers) {
-    let mut spec = json!({"servers": 3, "image": "localhost/agent:0.3.0"});
+    let mut spec = json!({"servers": 3, "image": format!("localhost/agent:{LAST_RELEASE}")});
     env.apply("c", spec.clone());
     env.wait_ready("c");
     let writers = Writers::start(&env.kube, &env.namespace, "c", 3);
@@ -94,12 +94,12 @@ fn agents_of_the_release_before_are_upgraded() {
     rules.finish();
 }
 
-/// The operator of release 0.3.0 upgrades the agents. After that, today's operator takes over.
+/// The operator of the last release upgrades the agents. After that, today's operator takes over.
 #[test]
 #[ignore = "make test-all"]
 fn the_operator_of_the_release_before_is_upgraded_after_the_agents() {
     let options = Options {
-        helm: vec!["--set".into(), "image.tag=0.3.0".into()],
+        helm: vec!["--set".into(), format!("image.tag={LAST_RELEASE}")],
         ..Default::default()
     };
     let env = TestEnv::with("operator-last", &options);

@@ -285,7 +285,7 @@ fn a_proxy_is_behind_without_servers_but_not_without_another_datacenter() {
 
 #[test]
 #[ignore = "make test-all"]
-fn agents_of_the_last_release_leave_only_their_own_proxies_unknown() {
+fn agents_of_this_and_the_last_release_list_the_proxies_of_both() {
     if !unless_consul(NO_STATUS) {
         return;
     }
@@ -306,12 +306,9 @@ fn agents_of_the_last_release_leave_only_their_own_proxies_unknown() {
     let _api = mesh.instance(&old, "api", "api", json!({}));
     let web = mesh.instance(&new, "web", "web", upstreams(&["api"]));
     web.port(9000).wait_for("/", "api");
-    for agent in [&server, &new] {
+    for agent in [&server, &new, &old] {
         wait_for_state(agent, "web", "in-sync");
-        assert!(says(
-            &wait_for_state(agent, "api", "unknown")["Reason"],
-            "older than 0.4.0"
-        ));
+        wait_for_state(agent, "api", "in-sync");
         wait_for_problem(agent, "");
     }
 }

@@ -305,7 +305,7 @@ fn an_undo_that_lacks_a_part_of_the_delete_says_so() {
 
 #[test]
 #[ignore = "make test-all"]
-fn the_history_starts_with_the_last_upgraded_server() {
+fn a_server_of_the_last_release_keeps_the_history_and_reports_its_requests() {
     let mut cluster = Cluster::new();
     let join = format!("-retry-join={}", cluster.address("A"));
     let flags = [
@@ -313,30 +313,30 @@ fn the_history_starts_with_the_last_upgraded_server() {
         "-bootstrap-expect=3",
         &join,
         "-retry-interval=1s",
+        "-hcl=history { enabled = true }",
     ];
-    let with_history = [&flags[..], &["-hcl=history { enabled = true }"]].concat();
-    cluster["C"].set_program(&tests::released_agent("0.3.0"));
-    cluster["C"].start(&flags);
-    cluster["A"].start(&with_history);
-    cluster["B"].start(&with_history);
+    cluster["C"].set_program(&tests::released_agent(tests::LAST_RELEASE));
+    for name in SERVERS {
+        cluster[name].start(&flags);
+    }
     cluster.wait_for_voters(&SERVERS);
     cluster.make_leader("A", &SERVERS);
-    let is_off = |cluster: &Cluster| cluster["A"].get("/v1/history/kv/a").status == 404;
+    eventually("the history is on", || {
+        let reply = cluster["A"].get("/v1/history/kv/a");
+        (reply.status == 200).then_some(()).ok_or(reply.text())
+    });
     cluster["C"].put("/v1/kv/a", "1");
-    assert!(
-        cluster["A"]
-            .cli(&["top"])
-            .success()
-            .contains("older than 0.4.0: C")
-    );
+    cluster["C"].put("/v1/kv/a", "2");
+    cluster["A"].cli(&["kv", "undo", "-yes", "a"]).success();
+    cluster.wait_until_equal(&SERVERS);
+    assert_eq!(cluster["C"].value("a", "stale").as_deref(), Some("1"));
+    let misses_c = |cluster: &Cluster| {
+        let top = cluster["A"].cli(&["top"]).success();
+        top.contains("Missing, or older than 0.4.0: C")
+    };
+    eventually("C reports", || {
+        (!misses_c(&cluster)).then_some(()).ok_or("missing")
+    });
     cluster["C"].kill();
-    let time = std::time::Duration::from_secs(8);
-    tests::holds("it is off", time, || {
-        is_off(&cluster).then_some(()).ok_or("on")
-    });
-    cluster["C"].set_program(&tests::binary("agent"));
-    cluster["C"].start(&with_history);
-    eventually("it is on", || {
-        (!is_off(&cluster)).then_some(()).ok_or("off")
-    });
+    assert!(misses_c(&cluster));
 }

@@ -4,6 +4,7 @@ mod data_dirs;
 mod entry_point;
 mod images;
 mod migration;
+mod mixed_clients;
 mod mixed_versions;
 mod packages;
 mod protocol_versions;

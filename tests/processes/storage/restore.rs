@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use tests::{Cluster, DEADLINE, LAST_RELEASE, SERVERS, eventually, released_agent};
 
-/// Whether a server has data that the last release could not read.
+/// Whether a server has raised its indexes above those of the log.
 fn has_index_offset(cluster: &Cluster, name: &str) -> bool {
     let formats = &cluster[name].json("/v1/agent/self")["Stats"];
     formats.to_string().contains("ft_index_offset")
@@ -103,10 +103,11 @@ fn a_server_of_the_last_release_applies_a_restore_of_a_cluster_with_raised_index
     cluster["C"].set_program(&released_agent(LAST_RELEASE));
     cluster.form();
     cluster["A"].cli(&["snapshot", "restore", &file]).success();
-    cluster["A"].wait_for_line("Indexes may be lower after this restore");
     cluster.wait_until_equal(&SERVERS);
     assert_eq!(cluster["C"].value("k", "stale").as_deref(), Some("saved"));
-    assert!(!has_index_offset(&cluster, "A"));
+    let [new, old, saved] = ["A", "C", "E"].map(|name| cluster[name].get("/v1/kv/k?stale").index());
+    assert_eq!(old, new);
+    assert!(old > saved, "{old} after {saved}");
 }
 
 #[test]

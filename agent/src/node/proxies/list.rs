@@ -181,6 +181,21 @@ mod tests {
     }
 
     #[test]
+    fn a_proxy_is_unknown_until_its_agent_reports() {
+        let service = agent_state::Service::default();
+        let registered = ["silent", "n"].map(|node| RegisteredProxy {
+            node,
+            has_agent: true,
+            service: &service,
+            is_running: true,
+        });
+        let reports = [row("n", "n", InSync, 1)];
+        let proxies = join(registered.into_iter(), reports.iter(), None).proxies;
+        assert_eq!([proxies[0].state, proxies[1].state], [Unknown, InSync]);
+        assert_eq!(proxies[0].reason, NO_REPORT);
+    }
+
+    #[test]
     fn a_silent_server_may_serve_any_proxy_without_an_agent() {
         assert_eq!(merged(row("pod", "s1", Disconnected, 1), None), Unknown);
         assert_eq!(merged(row("pod", "s1", InSync, 1), None), InSync);
