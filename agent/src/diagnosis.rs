@@ -50,7 +50,7 @@ pub(crate) fn problems(
             found.extend(expiring_root(observed, unix_ms));
             let usage = observed.state_usage.as_ref();
             found.extend(usage.and_then(|usage| quota::problem(usage, observed.owner.is_some())));
-            found.extend(proxies::problems(&observed.proxies));
+            found.extend(proxies::problems(&observed.proxies, &observed.node));
         }
     }
     found.extend(datacenters::problems(observed));

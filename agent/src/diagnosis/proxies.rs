@@ -6,8 +6,9 @@ use agent_state::ANONYMOUS_ACCESSOR;
 use agent_state::topology::CONNECT_PROXY;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// They are warnings, because the cluster itself works. The remedy of each is that of its first proxy.
-pub(super) fn problems(proxies: &[ProxyStatus]) -> impl Iterator<Item = Problem> {
+/// They are warnings, because the cluster itself works. The remedy of each is that of its first proxy. `agent` is the
+/// name of this agent.
+pub(super) fn problems(proxies: &[ProxyStatus], agent: &str) -> impl Iterator<Item = Problem> {
     let of = |is_meant: fn(&ProxyStatus) -> bool| -> Vec<&ProxyStatus> {
         proxies.iter().filter(|one| is_meant(one)).collect()
     };
@@ -17,18 +18,28 @@ pub(super) fn problems(proxies: &[ProxyStatus]) -> impl Iterator<Item = Problem>
         _ => one.has_lost_stream(),
     };
     let found = [
-        cut_off(&of(is_cut_off)),
+        cut_off(&of(is_cut_off), agent),
         rejecting(&of(|one| one.state == ProxyState::Rejecting)),
         unauthorized(&of(ProxyStatus::lacks_permission)),
     ];
     found.into_iter().flatten()
 }
 
-fn cut_off(proxies: &[&ProxyStatus]) -> Option<Problem> {
+fn cut_off(proxies: &[&ProxyStatus], agent: &str) -> Option<Problem> {
     let first = proxies.first()?;
     let ProxyStatus { id, node, .. } = first;
     let verbs = ["may miss changes, such as new intentions"; 2];
     let steps = match first.state {
+        ProxyState::Behind if first.agent == agent => vec![
+            Step::manual(
+                "Repair the cause that is named here, and the other problems of this agent. The proxy then catches up by itself.",
+            ),
+            Step::agent(
+                "Servers before 0.5.0 apply the limit of a token or address to its proxies, too. List the limits, and lift such a one with `-remove`:",
+                "operator limit",
+                &[],
+            ),
+        ],
         ProxyState::Behind => vec![Step::manual(format!(
             "Run `agent status` on {}, which serves it, and repair what that reports. The proxy then catches up by itself.",
             first.agent
