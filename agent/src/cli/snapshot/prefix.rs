@@ -46,9 +46,25 @@ pub(super) async fn restore(
             return Err(difference::written_meanwhile());
         }
     }
-    difference::write(client, differences).await?;
+    // A restore that the quota refuses must not have deleted anything, unless its deletes make the room that it needs.
+    let sum = |side: fn(&Difference) -> &Option<Version>| -> usize {
+        let versions = differences.iter().filter_map(|one| side(one).as_ref());
+        versions.map(size).sum()
+    };
+    let shrinks = sum(|one| &one.after) < sum(|one| &one.before);
+    let (first, deletes) =
+        (differences.into_iter()).partition(|one| shrinks || one.after.is_some());
+    difference::write(client, first).await?;
+    difference::write(client, deletes).await?;
     writeln!(io.out, "Restored {count} keys from the snapshot")?;
     Ok(code)
+}
+
+fn size(version: &Version) -> usize {
+    match version {
+        Version::Key(entry) => entry.key().len() + entry.value().len(),
+        Version::Entry(_) => 0,
+    }
 }
 
 /// The differences from the current keys to the saved ones, and the keys that differ but are locked.
