@@ -74,9 +74,7 @@ pub struct Node {
     remote_datacenter: Option<Arc<str>>,
     /// Whose permissions the requests have.
     caller: security::access::Caller,
-    /// Whether requests are exempt from this agent's rate limits: they were counted already, or the cluster itself
-    /// makes them.
-    without_rate_limits: bool,
+    limited_by: limits::rates::LimitedBy,
 }
 
 struct Inner {

@@ -46,8 +46,14 @@ pub(crate) const VERSION: u8 = 1;
 /// Size above which the response to a read is decoded on the pool.
 const SMALL_RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// A byte after a request: a server of the receiver's datacenter has counted it already. Release 0.3.0 ignores it.
-const COUNTED: u8 = 1;
+/// A byte after a request, for the receiver's limits. A release ignores those that it does not know.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mark {
+    /// A server of the receiver's datacenter has counted the request, and applied the limits of clients. Since 0.4.0.
+    Counted = 1,
+    /// The request is the sending agent's own, and no rate limit applies. Since 0.5.0.
+    Unlimited = 2,
+}
 
 /// A request to a server. Append only: the variant's number is its wire form.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -317,20 +323,20 @@ impl Request {
         address: SocketAddr,
         timeout: Duration,
     ) -> Result<Response, transport::Error> {
-        self.send_as(pool, address, timeout, false).await
+        self.send_as(pool, address, timeout, None).await
     }
 
-    /// As [`Request::send`]. With `is_counted`, the receiver neither counts the request nor applies the limits of clients.
+    /// As [`Request::send`], with a mark.
     pub(crate) async fn send_as(
         &self,
         pool: &Pool,
         address: SocketAddr,
         timeout: Duration,
-        is_counted: bool,
+        mark: Option<Mark>,
     ) -> Result<Response, transport::Error> {
-        let encode = |_version: u8| match is_counted {
-            true => encode(&(self, COUNTED)),
-            false => self.encode(),
+        let encode = |_version: u8| match mark {
+            Some(mark) => encode(&(self, mark as u8)),
+            None => self.encode(),
         };
         let answer = pool.call(address, Self::METHOD, encode, timeout);
         let answer = answer.await?;
@@ -367,14 +373,15 @@ impl Request {
     /// [`transport::Error::Foreign`] for another version of the wire format; [`transport::Error::Protocol`] for bytes that do not
     /// decode, such as a request that only a newer agent knows.
     pub fn decode(bytes: &[u8]) -> Result<Self, transport::Error> {
-        Self::decode_counted(bytes).map(|(request, _)| request)
+        Self::decode_marked(bytes).map(|(request, _)| request)
     }
 
-    /// As [`Request::decode`], with the `is_counted` of [`Request::send_as`].
-    pub(crate) fn decode_counted(bytes: &[u8]) -> Result<(Self, bool), transport::Error> {
+    /// As [`Request::decode`], with the mark of [`Request::send_as`].
+    pub(crate) fn decode_marked(bytes: &[u8]) -> Result<(Self, Option<Mark>), transport::Error> {
         let decode = |bytes: &[u8]| {
             let (request, rest) = postcard::take_from_bytes(bytes.get(1..)?).ok()?;
-            Some((request, rest == [COUNTED]))
+            let mut marks = [Mark::Counted, Mark::Unlimited].into_iter();
+            Some((request, marks.find(|mark| rest == [*mark as u8])))
         };
         match bytes.first() {
             Some(&other) if other != VERSION => Err(transport::Error::Foreign(format!(

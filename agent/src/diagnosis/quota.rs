@@ -10,7 +10,7 @@ pub(super) fn problem(usage: &StateUsage, has_owner: bool) -> Option<Problem> {
         (true, true) => (
             Kind::StateFull,
             Severity::Critical,
-            "Writes that add data are refused.",
+            "Writes that add data are refused, beyond a small reserve for each application.",
         ),
         (false, true) => (
             Kind::StateLarge,
@@ -31,12 +31,12 @@ pub(super) fn problem(usage: &StateUsage, has_owner: bool) -> Option<Problem> {
             &["-sort=writes", "-once"],
         ),
         Step::manual(
-            "Delete what is not needed, with `agent kv delete -recurse PREFIX` or `agent services deregister`. The problem then ends by itself.",
+            "Delete what is not needed. `agent kv delete -recurse PREFIX` deletes every key that begins with PREFIX, so list these first with `agent kv get -keys -separator= PREFIX`. `agent services deregister -id=ID` on its agent removes one instance with its checks. The problem then ends by itself.",
         ),
     ];
     if usage.tables.contains_key("history") {
         steps.push(Step::manual(
-            "The history keeps deleted keys, in at most a quarter of the quota. `agent kv history -purge -recurse PREFIX` frees that, too.",
+            "The history keeps deleted keys, in at most a quarter of the quota. `agent kv history -purge -recurse PREFIX` deletes the earlier values of every key that begins with PREFIX, so that none of them can be undone.",
         ));
     }
     steps.push(Step::manual(match has_owner {

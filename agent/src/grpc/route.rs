@@ -20,7 +20,7 @@ pub(super) async fn respond(server: Arc<Server>, call: Call) -> Response {
     match call.method() {
         discovery::METHOD => {
             // Under a rate limit, other requests could keep new intentions and certificates from a proxy.
-let caller = services::caller(&server.node, &token).without_rate_limits();
+            let caller = services::caller(&server.node, &token).unlimited();
             call.bidirectional(server.usage.streams.open(), |requests| server.mesh.delta(caller, requests))
         }
         STATE_OF_THE_WORLD => Status::unimplemented(

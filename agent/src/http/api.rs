@@ -119,6 +119,7 @@ api_of_node! {
     fn with_token(&self, secret: &str) -> Self;
     fn sample_request(&self, secret: &str, now: Instant) -> Option<Box<Sample>>;
     fn admits_client(&self, secret: &str, address: Option<IpAddr>) -> bool;
+    fn is_bad_news(&self, command: &Command) -> bool;
     fn for_audit(&self, secret: &str) -> Self;
     fn as_agent(&self) -> Self;
     fn set_token(&self, of: TokenUse, secret: &str) -> Result<(), NodeError>;

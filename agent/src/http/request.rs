@@ -37,6 +37,8 @@ pub(super) struct Request {
     pub(super) params: Params,
     /// The ACL token; empty if there is none.
     pub(super) token: Secret,
+    /// Whether its token or address is over its limit, so that the handler must refuse all but bad news.
+    pub(super) is_over_limit: bool,
     /// The connection, until the body has been read.
     http1: Option<Http1Stream>,
 }
@@ -97,6 +99,7 @@ impl Request {
             path,
             params,
             token,
+            is_over_limit: false,
             http1: Some(http1),
         })
     }
@@ -115,6 +118,7 @@ impl Request {
             path: self.path.clone(),
             params: self.params.clone(),
             token: self.token.clone(),
+            is_over_limit: self.is_over_limit,
             http1: None,
         }
     }

@@ -346,8 +346,9 @@ impl<A: Api> Server<A> {
             address: ip,
             at: started,
         };
-        if let Err(error) = self.admit(&request, &arrival) {
-            return at_once(now(error));
+        match self.admit(&request, &arrival) {
+            Ok(is_over_limit) => request.is_over_limit = is_over_limit,
+            Err(error) => return at_once(now(error)),
         }
         if let (Route::Query(route::Query::One), Some(ip)) = (endpoint.route, ip) {
             let address = ip.to_canonical().to_string();

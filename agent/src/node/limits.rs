@@ -9,13 +9,14 @@ mod rate_limit_entries;
 pub(super) mod rates;
 mod reply_memory;
 pub(super) mod request_limit;
+mod reserve;
 mod source_rates;
 mod state_task;
 
 use bucket::Bucket;
 use names::operation_name;
-use operations::Kind;
 pub(super) use operations::Operation;
+use operations::ServerRate;
 pub(super) use rate_limit_entries::follow_rate_limit_entries;
 pub(crate) use reply_memory::{ReplyMemory, ReplyShare};
 pub(super) use state_task::watch_state_size;

@@ -103,7 +103,7 @@ impl Node {
 
 impl Servers for Node {
     fn read(&self, query: Query, options: ReadOptions) -> BoxFuture<'_, Result<Reply, Error>> {
-        let own = self.with_agent_token();
+        let own = self.with_agent_token().unlimited();
         async move { own.read(query, options).await }.boxed()
     }
 
@@ -113,7 +113,7 @@ impl Servers for Node {
         command: Command,
     ) -> BoxFuture<'_, Result<Outcome, Error>> {
         let own = self.with_catalog_token(name);
-        async move { own.propose(command).await }.boxed()
+        async move { own.propose_for_sync(command).await }.boxed()
     }
 
     fn nodes(&self) -> usize {

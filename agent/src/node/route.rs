@@ -14,7 +14,8 @@ use super::{Error, Node, PeerRef, RaftServer};
 use crate::leader::autopilot::ClusterHealth;
 use crate::leader::peers::server_addr;
 use crate::node::limits::Operation;
-use crate::rpc::{Answer, Request, Response};
+use crate::node::limits::rates::LimitedBy;
+use crate::rpc::{Answer, Mark, Request, Response};
 use agent_raft as raft;
 use agent_raft::transport;
 use agent_state::{Command, Outcome, Session, Stamped};
@@ -91,7 +92,8 @@ impl Node {
         &self,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, Error>> + Send + '_ {
-        if let Err(refused) = self.check_rate_limit(|| Operation::of_command(&command)) {
+        let operation = || Operation::of_command(&command).or_bad_news(self.is_bad_news(&command));
+        if let Err(refused) = self.check_rate_limit(operation) {
             return Either::Right(ready(Err(refused)));
         }
         let stamped = Stamped {
@@ -100,6 +102,16 @@ impl Node {
         };
         // Not an `async fn`, which would keep the command in memory while it waits.
         Either::Left(self.propose_encoded(stamped.encode(), Instant::now() + PROPOSE_TIMEOUT))
+    }
+
+    /// As [`Node::propose`], for this agent's own services and checks. Only the leader judges what may be bad news.
+    pub(super) async fn propose_for_sync(self, command: Command) -> Result<Outcome, Error> {
+        let node = if command.may_be_bad_news() {
+            self.without_rate_limits()
+        } else {
+            self
+        };
+        node.propose(command).await
     }
 
     async fn propose_encoded(&self, bytes: Bytes, deadline: Instant) -> Result<Outcome, Error> {
@@ -442,9 +454,13 @@ impl Node {
         }
         let signed = self.with_caller_token(request);
         let sent = signed.as_ref().unwrap_or(request);
-        let is_counted = self.is_server() && !matches!(request, Request::InDatacenter { .. });
+        let mark = if self.is_server() && !matches!(request, Request::InDatacenter { .. }) {
+            Some(Mark::Counted)
+        } else {
+            (self.limited_by == LimitedBy::Nobody).then_some(Mark::Unlimited)
+        };
         match sent
-            .send_as(&self.inner.rpc_pool, server, timeout, is_counted)
+            .send_as(&self.inner.rpc_pool, server, timeout, mark)
             .await
         {
             Ok(answered) => Some(answered),

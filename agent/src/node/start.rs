@@ -231,7 +231,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
         }),
         remote_datacenter: None,
         caller: super::security::access::Caller::Agent,
-        without_rate_limits: false,
+        limited_by: super::limits::rates::LimitedBy::All,
     };
     let mut pools = vec![node.inner.gossip.clone()];
     pools.extend(node.inner.wan.as_ref().map(|wan| wan.gossip.clone()));

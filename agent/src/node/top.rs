@@ -86,10 +86,8 @@ impl Node {
         if !self.inner.rates.has_client_limits() {
             return true;
         }
-        let (secret, inner) = request.unwrapped();
-        // An agent that cannot resolve tokens would refuse the request that removes its limit.
-        matches!(inner, Request::TokenRules(_))
-            || Operation::of_request(inner).is_exempt()
+        let (secret, _) = request.unwrapped();
+        !self.operation_of(request).rules().has_client_limit
             || self.is_within_limits(|| Caller::Token(secret.into()), Some(from))
     }
 

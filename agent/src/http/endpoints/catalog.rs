@@ -237,8 +237,9 @@ pub(crate) async fn register<A: Api>(
     let body = request.json_body(server.settings()).await?;
     let (body, unknown) = json::decode_with_unknown::<Registration>(&body, bodies::IGNORED_FIELDS)?;
     let server = &named_in_body(server, &request.params, &body.datacenter);
-    let command = body.into_command(server.datacenter())?;
-    server.apply(Command::Register(Box::new(command))).await?;
+    let command = Command::Register(Box::new(body.into_command(server.datacenter())?));
+    server.admit_command(&request, &command)?;
+    server.apply(command).await?;
     let response = server.json(&request.params, &true);
     Ok(server.with_warning("/v1/catalog/register", unknown, response))
 }
@@ -277,7 +278,9 @@ pub(crate) async fn deregister<A: Api>(
         unknown.refuse(is_selector).map_err(json::undecodable)?;
         Deregister::Node { node }
     };
-    server.apply(Command::Deregister(what)).await?;
+    let command = Command::Deregister(what);
+    server.admit_command(&request, &command)?;
+    server.apply(command).await?;
     let response = server.json(&request.params, &true);
     Ok(server.with_warning("/v1/catalog/deregister", unknown, response))
 }

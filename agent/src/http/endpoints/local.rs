@@ -200,6 +200,7 @@ pub(crate) async fn set_check_status<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     server.authorize_check_write(&id)?;
+    server.admit_check_status(request, &id, status)?;
     let note = request.params.get("note").unwrap_or_default();
     server.api().local().heartbeat(&id, status, note).await?;
     Ok(empty(StatusCode::OK))
@@ -223,6 +224,7 @@ pub(crate) async fn update_check<A: Api>(
     let (Update { status, output }, unknown) = json::decode_with_unknown(&body, &[])?;
     let status = CheckStatus::parse(&status)
         .ok_or_else(|| Error::bad_request(format!("Invalid check status: '{status}'")))?;
+    server.admit_check_status(&request, &id, status)?;
     server.api().local().heartbeat(&id, status, &output).await?;
     Ok(server.with_warning("/v1/agent/check/update/", unknown, empty(StatusCode::OK)))
 }

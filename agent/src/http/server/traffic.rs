@@ -6,12 +6,14 @@ use hyper::StatusCode;
 use tokio::time::Instant;
 
 use super::Server;
-use super::route::{Agent, Catalog, Config, Health, Operator, Route, Ui};
+use super::route::{Acl, Agent, Catalog, Config, Health, Local, Operator, Route, Tokens, Ui};
 use crate::http::Api;
 use crate::http::error::Error;
 use crate::http::request::Request;
 use crate::traffic::Subject;
 use agent_state::entries::rate_limit;
+use agent_state::{CheckStatus, Command};
+use agent_types::go_bool;
 
 /// A request that has found its route.
 pub(super) struct Arrival<'a> {
@@ -23,14 +25,25 @@ pub(super) struct Arrival<'a> {
     pub(super) at: Instant,
 }
 
+/// What the limit of a client does to the requests of a route.
+#[derive(PartialEq)]
+enum Limit {
+    Applies,
+    /// The handler decides, with [`Server::admit_command`] or [`Server::admit_check_status`].
+    UnlessBadNews,
+    Exempt,
+}
+
 impl<A: Api> Server<A> {
-    /// Counts a request.
+    /// Counts a request. Returns [`Request::is_over_limit`].
     ///
     /// # Errors
     /// 429 if its token or address is over its limit.
-    pub(super) fn admit(&self, request: &Request, arrival: &Arrival<'_>) -> Result<(), Error> {
+    pub(super) fn admit(&self, request: &Request, arrival: &Arrival<'_>) -> Result<bool, Error> {
         let secret = &request.token.0;
-        let is_admitted = arrival.is_exempt() || self.api().admits_client(secret, arrival.address);
+        let limit = arrival.limit(request);
+        let is_admitted =
+            limit == Limit::Exempt || self.api().admits_client(secret, arrival.address);
         if let Some(mut sample) = self.api().sample_request(secret, arrival.at) {
             let route = format!("{} {}", request.method, arrival.pattern);
             sample.describe(arrival.address, route, arrival.subject());
@@ -41,24 +54,85 @@ impl<A: Api> Server<A> {
             );
             request.keep_sample(sample, is_stream);
         }
-        is_admitted.then_some(()).ok_or(Error {
-            status: StatusCode::TOO_MANY_REQUESTS,
-            text: "rate limit exceeded for this token or address: 'agent operator limit' lists and removes such limits".into(),
-        })
+        refuse_if(!is_admitted && limit == Limit::Applies)?;
+        Ok(!is_admitted)
+    }
+
+    /// Refuses a write to the catalog by a client over its limit, unless it is bad news.
+    pub(in crate::http) fn admit_command(
+        &self,
+        request: &Request,
+        command: &Command,
+    ) -> Result<(), Error> {
+        refuse_if(request.is_over_limit && !self.api().is_bad_news(command))
+    }
+
+    /// Refuses a TTL report by a client over its limit, unless it makes the check worse.
+    pub(in crate::http) fn admit_check_status(
+        &self,
+        request: &Request,
+        id: &str,
+        status: CheckStatus,
+    ) -> Result<(), Error> {
+        let current = || self.api().local().check(id);
+        refuse_if(request.is_over_limit && current().is_none_or(|check| status <= check.row.status))
     }
 }
 
+fn refuse_if(is_refused: bool) -> Result<(), Error> {
+    if !is_refused {
+        return Ok(());
+    }
+    Err(Error {
+        status: StatusCode::TOO_MANY_REQUESTS,
+        text: "rate limit exceeded for this token or address: 'agent operator limit' lists and removes such limits".into(),
+    })
+}
+
 impl Arrival<'_> {
-    /// Whether it may be needed to see or remove a limit, or to keep this agent running.
-    fn is_exempt(&self) -> bool {
+    /// Follows the kinds of `node::limits::operations`, which apply to the same requests through a client agent.
+    fn limit(&self, request: &Request) -> Limit {
+        let enables = || request.params.get("enable").and_then(go_bool::parse) == Some(true);
         match self.route {
-            Route::Config(Config::Entries) => self.rest.starts_with(rate_limit::KIND),
+            Route::Catalog(Catalog::Register | Catalog::Deregister)
+            | Route::Local(Local::CheckWarn | Local::CheckFail | Local::CheckUpdate) => {
+                Limit::UnlessBadNews
+            }
+            // Bad news whose repetition writes nothing.
+            Route::Local(Local::Maintenance | Local::ServiceMaintenance) if enables() => {
+                Limit::Exempt
+            }
+            Route::Local(Local::ServiceDeregister | Local::CheckDeregister) => Limit::Exempt,
+            Route::Config(Config::Entries) if self.rest.starts_with(rate_limit::KIND) => {
+                Limit::Exempt
+            }
+            Route::Operator(Operator::Usage | Operator::Keyring) => Limit::Applies,
             // The kind of the entry is in the body.
             Route::Config(Config::Apply)
-            | Route::Operator(Operator::Top)
-            | Route::Ui(Ui::Cluster)
-            | Route::Agent(Agent::Ready) => true,
-            _ => false,
+            | Route::Status(_)
+            | Route::Agent(_)
+            | Route::Operator(_)
+            | Route::Snapshot
+            | Route::Acl(Acl::TokenSelf | Acl::Replication)
+            | Route::Tokens(Tokens::Authorize | Tokens::SetAgentToken)
+            | Route::Ui(Ui::Cluster) => Limit::Exempt,
+            Route::Kv
+            | Route::History(_)
+            | Route::Undo(_)
+            | Route::Local(_)
+            | Route::Catalog(_)
+            | Route::Health(_)
+            | Route::Session(_)
+            | Route::Query(_)
+            | Route::Coordinate(_)
+            | Route::Config(_)
+            | Route::Connect(_)
+            | Route::Event(_)
+            | Route::Mesh(_)
+            | Route::Ui(_)
+            | Route::Txn
+            | Route::Acl(_)
+            | Route::Unsupported(_) => Limit::Applies,
         }
     }
 

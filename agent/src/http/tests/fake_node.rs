@@ -243,6 +243,10 @@ impl Api for Arc<FakeNode> {
         None
     }
 
+    fn is_bad_news(&self, _: &Command) -> bool {
+        false
+    }
+
     fn admits_client(&self, _: &str, _: Option<std::net::IpAddr>) -> bool {
         true
     }

@@ -79,7 +79,7 @@ impl Node {
     /// If the caller may not read it, or no server of another datacenter can be reached.
     pub async fn observe_cluster(&self) -> Result<ClusterObservations, Error> {
         // The overview is needed most when a limit is exceeded.
-        let node = self.clone().without_rate_limits();
+        let node = self.clone().unlimited();
         let members = node.members_of_datacenter();
         let history = async {
             // An older server does not know this question.

@@ -1,7 +1,7 @@
 //! Names of the operations that rate limits apply to. The `rate-limit` config entry can exclude them.
 
 /// All names.
-const NAMES: [&str; 84] = [
+const NAMES: [&str; 82] = [
     "ACL.AuthMethodDelete",
     "ACL.AuthMethodList",
     "ACL.AuthMethodRead",
@@ -19,7 +19,6 @@ const NAMES: [&str; 84] = [
     "ACL.PolicyList",
     "ACL.PolicyRead",
     "ACL.PolicySet",
-    "ACL.ReplicationStatus",
     "ACL.RoleDelete",
     "ACL.RoleList",
     "ACL.RoleRead",
@@ -69,7 +68,6 @@ const NAMES: [&str; 84] = [
     "Internal.NodeInfo",
     "Internal.OIDCAuthMethods",
     "Internal.ProxyStatus",
-    "Internal.ReportProxies",
     "Internal.ServiceDump",
     "Internal.ServiceTopology",
     "KVS.Apply",

@@ -1,23 +1,46 @@
-//! Rate limit class and Consul name of every request. All matches are exhaustive, so that a new command, query or
-//! request does not compile without a line here.
+//! What the quota and the rate limits do to each request, and its name in Consul. All matches are exhaustive, so that
+//! a new command, query or request does not compile without a line here.
 
 use crate::rpc::Request;
 use agent_acl::login::OidcRequest;
-use agent_state::entries::rate_limit;
+use agent_state::entries::{intentions, rate_limit};
 use agent_state::{
     AclCommand, AclQuery, Command, ConfigEntryCommand, GraphQuery, Mergeable, Query, Stamped,
-    VirtualIpCommand,
+    Store, VirtualIpCommand,
 };
 
-/// The limit that a request counts against.
+/// The class of a request. Each is a row of the table in docs/reference/limits.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The limit of reads.
     Read,
-    /// The limit of writes.
+    /// A write that may add data of applications.
+    Addition,
+    /// Any other write.
     Write,
-    /// No limit: requests that the cluster needs to work, or that show its state.
+    /// The renewal of a session. It writes nothing, and a flood of others must not cost its locks.
+    Renewal,
+    /// See [`Store::worsens_health`].
+    BadNews,
+    /// Requests that the cluster needs to work, or that show its state.
     Exempt,
+}
+
+/// The protections that apply to a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Rules {
+    /// Whether its new rows need room in the reserve when the quota is full.
+    pub(crate) needs_room: bool,
+    /// Whether the limits of its token and address apply.
+    pub(crate) has_client_limit: bool,
+    /// The rate that it shares with other applications. With one, `limits.rpc_rate` applies, too.
+    pub(crate) rate: Option<ServerRate>,
+}
+
+/// One of the two rates of a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServerRate {
+    Read,
+    Write,
 }
 
 /// An operation, as metrics and logs name it.
@@ -25,7 +48,6 @@ pub(crate) enum Kind {
 pub(crate) struct Operation {
     /// Consul's name of the RPC endpoint.
     pub(crate) name: &'static str,
-    /// The limit that it counts against.
     pub(crate) kind: Kind,
 }
 
@@ -36,6 +58,11 @@ const fn read(name: &'static str) -> Operation {
 
 const fn write(name: &'static str) -> Operation {
     let kind = Kind::Write;
+    Operation { name, kind }
+}
+
+const fn addition(name: &'static str) -> Operation {
+    let kind = Kind::Addition;
     Operation { name, kind }
 }
 
@@ -59,14 +86,40 @@ impl Operation {
     pub(crate) const FIRE: Self = write("Internal.EventFire");
     /// Gossip keys. A read also when it changes them, as in Consul, because the state does not contain them.
     pub(crate) const KEYRING: Self = read("Internal.KeyringOperation");
-    /// Permissions of a token, for clients.
-    pub(crate) const GRANT: Self = read("ACL.TokenRead");
+    /// Permissions of a token, for clients. Bad news and the removal of a limit need them.
+    pub(crate) const GRANT: Self = exempt("ACL.TokenRead");
     /// The Raft configuration.
     pub(crate) const RAFT_CONFIGURATION: Self = exempt("Operator.RaftGetConfiguration");
 
-    /// Whether no limit applies to it.
-    pub(crate) fn is_exempt(self) -> bool {
-        self.kind == Kind::Exempt
+    /// What the quota and the limits do to it.
+    pub(crate) fn rules(self) -> Rules {
+        let (needs_room, has_client_limit, rate) = match self.kind {
+            Kind::Read => (false, true, Some(ServerRate::Read)),
+            Kind::Addition => (true, true, Some(ServerRate::Write)),
+            Kind::Write => (false, true, Some(ServerRate::Write)),
+            Kind::Renewal => (false, true, None),
+            Kind::BadNews | Kind::Exempt => (false, false, None),
+        };
+        Rules {
+            needs_room,
+            has_client_limit,
+            rate,
+        }
+    }
+
+    /// Classifies a command by what it would do to this state.
+    pub(crate) fn of_write(command: &Command, store: &Store) -> Self {
+        Self::of_command(command).or_bad_news(store.worsens_health(command))
+    }
+
+    /// The same operation, as [`Kind::BadNews`] if it is that.
+    pub(crate) fn or_bad_news(self, is_bad_news: bool) -> Self {
+        let kind = if is_bad_news {
+            Kind::BadNews
+        } else {
+            self.kind
+        };
+        Self { kind, ..self }
     }
 
     /// Classifies a request of another node by its content; wrappers do not matter.
@@ -85,13 +138,16 @@ impl Operation {
             Request::VerifyState => exempt("Operator.RaftVerify"),
             Request::StateCheck { .. } => exempt("Internal.StateCheck"),
             Request::Status { .. } => exempt("Internal.ServerStatus"),
-            Request::ReportProxies { .. } => write("Internal.ReportProxies"),
+            Request::ReportProxies { .. } => exempt("Internal.ReportProxies"),
             Request::Proxies { .. } => read("Internal.ProxyStatus"),
             Request::Traffic { .. } => exempt("Operator.Top"),
             Request::StateUsage { .. } => exempt("Operator.StateUsage"),
             Request::ServerLimits => exempt("Internal.ServerLimits"),
             Request::Health => exempt("Operator.ServerHealth"),
-            Request::RenewSession(_) => write("Session.Renew"),
+            Request::RenewSession(_) => Self {
+                name: "Session.Renew",
+                kind: Kind::Renewal,
+            },
             Request::Save { .. } | Request::SnapshotPiece { .. } => Self::SNAPSHOT,
             Request::UpdateCoordinate(..) => write("Coordinate.Update"),
             Request::Datacenters => Self::DATACENTERS,
@@ -108,7 +164,7 @@ impl Operation {
                 OidcRequest::Callback(_) => write("ACL.OIDCCallback"),
             },
             Request::Logout => write("ACL.Logout"),
-            Request::ReplicationStatus => read("ACL.ReplicationStatus"),
+            Request::ReplicationStatus => exempt("ACL.ReplicationStatus"),
             // One such request serves many reads, which were counted on arrival.
             Request::ReadIndex { .. } => exempt("Internal.ReadIndex"),
             // Requests of servers that form a cluster.
@@ -122,14 +178,15 @@ impl Operation {
     /// Classifies a command.
     pub(crate) fn of_command(command: &Command) -> Self {
         match command {
-            Command::Kv(_) => write("KVS.Apply"),
+            Command::Kv(_) => addition("KVS.Apply"),
             Command::Revisions(_) => write("History.Apply"),
-            Command::Txn(_) => write("Txn.Apply"),
+            Command::Txn(_) => addition("Txn.Apply"),
             Command::Reserved(never) => match *never {},
-            Command::Register(_) => write("Catalog.Register"),
+            Command::Register(_) => addition("Catalog.Register"),
             Command::Deregister(_) => write("Catalog.Deregister"),
-            Command::SessionCreate(_) | Command::SessionDestroy { .. } => write("Session.Apply"),
-            Command::Prepared(_) => write("PreparedQuery.Apply"),
+            Command::SessionCreate(_) => addition("Session.Apply"),
+            Command::SessionDestroy { .. } => write("Session.Apply"),
+            Command::Prepared(_) => addition("PreparedQuery.Apply"),
             Command::SetCoordinates(_) => write("Coordinate.Update"),
             Command::Entry(step) | Command::CheckedEntry(step) => match step {
                 // Otherwise an entry that refuses all writes could never be removed.
@@ -139,7 +196,11 @@ impl Operation {
                 ConfigEntryCommand::Delete { kind, .. } if kind == rate_limit::KIND => {
                     exempt("ConfigEntry.Delete")
                 }
-                ConfigEntryCommand::Set { .. } => write("ConfigEntry.Apply"),
+                // A denial must be possible at any time.
+                ConfigEntryCommand::Set { entry, .. } if entry.kind == intentions::KIND => {
+                    write("ConfigEntry.Apply")
+                }
+                ConfigEntryCommand::Set { .. } => addition("ConfigEntry.Apply"),
                 ConfigEntryCommand::Delete { .. } => write("ConfigEntry.Delete"),
             },
             Command::Virtual(VirtualIpCommand::Assign { .. }) => {
@@ -148,6 +209,7 @@ impl Operation {
             Command::Acl(step) => Self::of_acl_step(step),
             Command::SetAutopilot { .. } => exempt("Operator.AutopilotSetConfiguration"),
             Command::Restore(_) => Self::SNAPSHOT,
+            Command::Attributed { .. } => addition(INTERNAL.name),
             Command::Noop
             | Command::ReapTombstones { .. }
             | Command::SetClusterId(_)
@@ -155,7 +217,6 @@ impl Operation {
             | Command::Virtual(VirtualIpCommand::Begin)
             | Command::Ca(_)
             | Command::History(_)
-            | Command::Attributed { .. }
             | Command::BeginSessionChecks => INTERNAL,
         }
     }
@@ -238,6 +299,7 @@ impl Operation {
             Query::Graph(GraphQuery::Matching { .. }) => "Intention.Match",
             Query::CaRoots => "ConnectCA.Roots",
             Query::CaConfig => "ConnectCA.ConfigurationGet",
+            Query::Acl(AclQuery::SecretToken(_)) => return Self::GRANT,
             Query::Acl(query) => of_acl_query(query),
         })
     }
@@ -276,6 +338,49 @@ mod tests {
     }
 
     #[test]
+    fn the_table_of_the_manual_has_the_rules_of_each_kind() {
+        let manual = include_str!("../../../../docs/reference/limits.md");
+        let session = agent_state::Session::plain(Uuid::nil(), "n");
+        let (node, id) = (session.node.clone(), session.id);
+        let deregister = Command::Deregister(agent_state::Deregister::Node { node });
+        for (title, operation) in [
+            ("Reads", Operation::of_query(&Query::Sessions)),
+            (
+                "Additions",
+                Operation::of_command(&Command::SessionCreate(session.into())),
+            ),
+            (
+                "Other writes",
+                Operation::of_write(&deregister, &Store::default()),
+            ),
+            (
+                "Renewals",
+                Operation::of_request(&Request::RenewSession(id)),
+            ),
+            (
+                "Bad news",
+                Operation::of_command(&deregister).or_bad_news(true),
+            ),
+            ("Operation", Operation::GRANT),
+        ] {
+            let rules = operation.rules();
+            let quota = if rules.needs_room { "reserve" } else { "pass" };
+            let client = if rules.has_client_limit {
+                "limited"
+            } else {
+                "pass"
+            };
+            let shared = match rules.rate {
+                Some(ServerRate::Read) => "read rate",
+                Some(ServerRate::Write) => "write rate",
+                None => "pass",
+            };
+            let row = format!("| {title} | {quota} | {client} | {shared} |");
+            assert!(manual.contains(&row), "{row}");
+        }
+    }
+
+    #[test]
     fn a_request_is_classified_by_its_content_not_by_its_wrapper() {
         let delete = Command::Kv(KvCommand {
             key: "k".into(),
@@ -283,9 +388,8 @@ mod tests {
         });
         let get = Request::Read(Query::KvGet { key: "k".into() }, ReadOptions::default());
         for (request, wanted) in [
-            (propose(delete), write("KVS.Apply")),
+            (propose(delete), addition("KVS.Apply")),
             (get, read("KVS.Get")),
-            (Request::RenewSession(Uuid::nil()), write("Session.Renew")),
             (Request::Health, exempt("Operator.ServerHealth")),
         ] {
             assert_eq!(Operation::of_request(&request), wanted);
@@ -357,7 +461,7 @@ mod tests {
             .map(|request| Operation::of_request(&request).kind)
         };
         assert_eq!(entry(rate_limit::KIND), [Kind::Exempt; 3]);
-        let limited = [Kind::Write, Kind::Write, Kind::Read];
+        let limited = [Kind::Addition, Kind::Write, Kind::Read];
         assert_eq!(entry("proxy-defaults"), limited);
     }
 

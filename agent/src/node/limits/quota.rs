@@ -10,6 +10,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::Operation;
+use super::reserve::{PendingWrite, Reserve};
 use crate::config::Quota;
 use crate::node::security::access::Caller;
 use crate::node::{Error, Gauge, Node, Server};
@@ -71,6 +73,7 @@ pub(in crate::node) struct StateQuota {
     /// Notified when that is due, and when the settings change.
     pub(in crate::node) due: Notify,
     measured: Mutex<Measured>,
+    reserve: Mutex<Reserve>,
     /// The last report with the largest parts.
     detailed: tokio::sync::Mutex<Option<(Instant, StateUsage)>>,
 }
@@ -102,6 +105,9 @@ impl StateQuota {
         let enforced = quota_bytes.filter(|_| is_enforced);
         let counted_max = enforced.map_or(0, |quota| quota.saturating_sub(bytes).max(1));
         self.counted_bytes_max.store(counted_max, Relaxed);
+        if !self.is_full(store) {
+            *self.reserve() = Reserve::default();
+        }
         let left = quota_bytes.map_or(u64::MAX, |quota| quota / 16 / EXPANSION);
         self.unmeasured_bytes_left.store(left, Relaxed);
         let (mut measured, now) = (self.lock(), Instant::now());
@@ -131,8 +137,8 @@ impl StateQuota {
         usage
     }
 
-    /// Notes a command that is about to be proposed, and returns whether the quota refuses it.
-    pub(in crate::node) fn refuses(&self, store: &Store, command: &bytes::Bytes) -> bool {
+    /// Notes a command that is about to be proposed, so that the state is measured again in time.
+    fn note(&self, command: &bytes::Bytes) {
         let len = command.len() as u64;
         let spend = |left: u64| left.checked_sub(len);
         if !Stamped::is_kv(command)
@@ -143,11 +149,17 @@ impl StateQuota {
         {
             self.due.notify_one();
         }
+    }
+
+    fn is_full(&self, store: &Store) -> bool {
         let counted: u64 = store.counted_bytes().iter().map(|(_, bytes)| bytes).sum();
         let max = self.counted_bytes_max.load(Relaxed);
         // With 1, the measured tables alone have reached the quota.
-        (max == 1 || (max > 0 && counted >= max))
-            && Stamped::decode_shared(command).is_ok_and(|one| store.grows_by(&one.command))
+        max == 1 || (max > 0 && counted >= max)
+    }
+
+    fn reserve(&self) -> MutexGuard<'_, Reserve> {
+        self.reserve.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, Measured> {
@@ -157,6 +169,33 @@ impl StateQuota {
 }
 
 impl Server {
+    /// Applies the quota to a command that is about to be proposed; `None` if it is refused.
+    pub(in crate::node) fn admit_under_quota(
+        &self,
+        store: &Store,
+        caller: &Caller,
+        command: &bytes::Bytes,
+    ) -> Option<PendingWrite> {
+        self.quota.note(command);
+        let rows = match self
+            .quota
+            .is_full(store)
+            .then(|| Stamped::decode_shared(command))
+        {
+            Some(Ok(Stamped { command, .. }))
+                if Operation::of_write(&command, store).rules().needs_room =>
+            {
+                store.growth(&command)
+            }
+            _ => return Some(PendingWrite::default()),
+        };
+        let holder = self.holder(store, caller).ok().flatten();
+        let token = holder.map(|holder| holder.accessor());
+        let quota = self.quota.lock().usage.quota_bytes.unwrap_or(0);
+        let mut reserve = self.quota.reserve();
+        reserve.admit(&rows, token, quota, Instant::now(), || self.shared.load())
+    }
+
     /// The usage with the largest parts that the caller may read.
     pub(in crate::node) async fn detailed_usage(
         &self,

@@ -15,15 +15,26 @@ use uuid::Uuid;
 use super::source_rates::SourceRates;
 use crate::config::{self, CallLimit, Config, RequestLimits, RequestMode};
 use crate::metrics::{Counter, Metrics};
-use crate::node::limits::{Bucket, Kind, Operation, operation_name};
+use crate::node::limits::{Bucket, Operation, ServerRate, operation_name};
 use crate::node::{Error, Node};
 use crate::rpc::Request;
 use agent_state::entries::rate_limit::{LimitedClient, RateLimit};
 use agent_state::entries::source_limit::SourceLimit;
+use agent_state::{Command, Stamped};
 
 /// Most log lines per second about requests over a limit. Further ones are only counted, so that a flood of requests
 /// does not fill the log. Consul keeps as many for a slow log writer.
 const LOG_LINES_PER_SECOND: f64 = 100.0;
+
+/// Whose rate limits apply to the requests of a handle.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::node) enum LimitedBy {
+    Nobody,
+    /// The servers that they are sent to.
+    Servers,
+    /// This agent, too.
+    All,
+}
 
 /// The rate limits of an agent.
 pub(crate) struct Rates {
@@ -127,10 +138,10 @@ enum Verdict {
 
 impl Requests {
     fn check(&self, operation: Operation, now: Instant) -> Verdict {
-        let (bucket, name) = match operation.kind {
-            Kind::Read => (&self.reads, "global/read"),
-            Kind::Write => (&self.writes, "global/write"),
-            Kind::Exempt => return Verdict::Within,
+        let (bucket, name) = match operation.rules().rate {
+            Some(ServerRate::Read) => (&self.reads, "global/read"),
+            Some(ServerRate::Write) => (&self.writes, "global/write"),
+            None => return Verdict::Within,
         };
         match bucket {
             Some(_) if self.limits.excluded.contains(operation.name) => Verdict::Within,
@@ -255,13 +266,15 @@ impl Rates {
     }
 
     /// Counts a request that this agent sends, and refuses it over the limit.
-    fn count_call(&self) -> Result<(), Error> {
+    fn count_call(&self, operation: impl Fn() -> Operation) -> Result<(), Error> {
         let counters = self.counters.get();
         if let Some(counters) = counters {
             counters.made.count();
         }
         match &*self.calls.load() {
-            Some(calls) if !take(&calls.bucket, Instant::now()) => {
+            Some(calls)
+                if operation().rules().rate.is_some() && !take(&calls.bucket, Instant::now()) =>
+            {
                 if let Some(counters) = counters {
                     counters.metrics.count("client.rpc.exceeded", &[]);
                 }
@@ -320,9 +333,9 @@ impl Rates {
         }
         let exceeded = Exceeded {
             operation,
-            limit: match operation.kind {
-                Kind::Write => "ip/write",
-                Kind::Read | Kind::Exempt => "ip/read",
+            limit: match operation.rules().rate {
+                Some(ServerRate::Write) => "ip/write",
+                Some(ServerRate::Read) | None => "ip/read",
             },
             mode,
             from: Some(from),
@@ -352,10 +365,12 @@ impl Rates {
             metrics.count("rpc.rate_limit.exceeded", &labels);
         }
         self.log(exceeded, now);
-        match (mode, operation.kind) {
+        match (mode, operation.rules().rate) {
             (RequestMode::Disabled | RequestMode::Permissive, _) => Ok(()),
             // No other server can apply a write.
-            (RequestMode::Enforcing, Kind::Write) if leads() => Err(Error::LeaderRateExceeded),
+            (RequestMode::Enforcing, Some(ServerRate::Write)) if leads() => {
+                Err(Error::LeaderRateExceeded)
+            }
             (RequestMode::Enforcing, _) => Err(Error::RateExceeded),
         }
     }
@@ -391,8 +406,42 @@ impl Node {
     /// cluster itself makes.
     pub(crate) fn without_rate_limits(self) -> Self {
         Self {
-            without_rate_limits: true,
+            limited_by: self.limited_by.min(LimitedBy::Servers),
             ..self
+        }
+    }
+
+    /// A handle that is exempt from the servers' limits, too. For reads that carry bad news, and whose number the agent
+    /// decides, not an application: a flood with the same token must not keep a denial from a proxy.
+    pub(crate) fn unlimited(self) -> Self {
+        Self {
+            limited_by: LimitedBy::Nobody,
+            ..self
+        }
+    }
+
+    /// Whether this agent is a server of the handle's datacenter, and the command is bad news in its state.
+    pub fn is_bad_news(&self, command: &Command) -> bool {
+        let server = self.inner.server.as_ref();
+        self.remote_datacenter.is_none()
+            && server.is_some_and(|server| server.shared.load().worsens_health(command))
+    }
+
+    /// Classifies a request of another agent.
+    pub(in crate::node) fn operation_of(&self, request: &Request) -> Operation {
+        match (request, &self.inner.server) {
+            (Request::WithToken { request, .. }, _) => self.operation_of(request),
+            (Request::Propose(bytes), Some(server)) => match Stamped::decode_shared(bytes) {
+                Ok(one) if server.leads() => {
+                    Operation::of_write(&one.command, &server.shared.load())
+                }
+                // The state of a follower may be behind, and it only sends the agent on to the leader.
+                Ok(one) => {
+                    Operation::of_command(&one.command).or_bad_news(one.command.may_be_bad_news())
+                }
+                Err(_) => Operation::of_request(request),
+            },
+            _ => Operation::of_request(request),
         }
     }
 
@@ -406,14 +455,11 @@ impl Node {
     ///
     /// # Errors
     /// If a rate limit is exceeded.
-    pub(crate) fn check_rate_limit(
-        &self,
-        operation: impl FnOnce() -> Operation,
-    ) -> Result<(), Error> {
-        if self.without_rate_limits {
+    pub(crate) fn check_rate_limit(&self, operation: impl Fn() -> Operation) -> Result<(), Error> {
+        if self.limited_by != LimitedBy::All {
             return Ok(());
         }
-        self.inner.rates.count_call()?;
+        self.inner.rates.count_call(&operation)?;
         match &self.inner.server {
             Some(server) => self
                 .inner
@@ -435,7 +481,10 @@ impl Node {
         let Some(server) = &self.inner.server else {
             return Ok(());
         };
-        let operation = || Operation::of_request(request);
+        if self.limited_by == LimitedBy::Nobody {
+            return Ok(());
+        }
+        let operation = || self.operation_of(request);
         let rates = &self.inner.rates;
         rates.count_request(operation, || server.leads(), Some(from))?;
         let is_server = || {

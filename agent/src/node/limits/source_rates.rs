@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use tokio::time::Instant;
 
-use crate::node::limits::{Bucket, Kind, Operation};
+use crate::node::limits::{Bucket, Operation, ServerRate};
 use agent_state::entries::source_limit::SourceLimit;
 
 /// Number of buckets from which on full ones are removed.
@@ -44,11 +44,7 @@ impl SourceRates {
         operation: Operation,
         now: Instant,
     ) -> Option<bool> {
-        let is_read = match operation.kind {
-            Kind::Read => true,
-            Kind::Write => false,
-            Kind::Exempt => return None,
-        };
+        let is_read = operation.rules().rate? == ServerRate::Read;
         let category = operation.name.split('.').next().unwrap_or_default();
         // A panic cannot leave the buckets inconsistent.
         let buckets = self.buckets.lock();

@@ -169,8 +169,11 @@ impl Node {
     async fn refresh(self, key: Key, query: Query, state: watch::Sender<State>) {
         let mut pauses = PAUSES;
         let mut known: Option<Known> = None;
+        // A refused refresh would keep a failed instance or a withdrawn intention in the cache.
+        let unlimited = self.clone().unlimited();
         loop {
-            let read = self.read_for_entry(&query, known.as_ref()).await;
+            let node = if known.is_some() { &unlimited } else { &self };
+            let read = node.read_for_entry(&query, known.as_ref()).await;
             let now = Instant::now();
             let next = match (read, &known) {
                 (Ok(reply), known) => Known::after_reply(known.as_ref(), reply, now),

@@ -19,7 +19,7 @@ use crate::leader::peers::server_addr;
 use crate::node::Node;
 use crate::node::limits::ReplyShare;
 use crate::node::security::certificates::certify::CertificateRequests;
-use crate::rpc::{Request, Response};
+use crate::rpc::{Mark, Request, Response};
 use crate::tls::{Peer, Tls};
 use agent_env::{BoxStream, Listener};
 use agent_raft::Service;
@@ -132,13 +132,22 @@ impl Handler for Calls {
             )));
         }
         let (mut sample, mut is_admitted) = (None, true);
-        let request = Request::decode_counted(&body).map(|(request, is_counted)| {
-            if !is_counted {
-                is_admitted = self.node.admits_call(&request, self.from.ip());
+        let mut unlimited = None;
+        let request = Request::decode_marked(&body).map(|(request, mark)| {
+            match mark {
+                None => is_admitted = self.node.admits_call(&request, self.from.ip()),
+                Some(Mark::Counted) => {}
+                Some(Mark::Unlimited) => {
+                    let node = self.node.clone().unlimited();
+                    unlimited = Some(Box::new(Self { node, ..*self }));
+                }
+            }
+            if mark != Some(Mark::Counted) {
                 sample = self.node.sample_call(&request, self.from.ip());
             }
             request
         });
+        let calls = unlimited.as_deref().unwrap_or(self);
         let mut count = |response: Bytes| {
             if let Some(sample) = &mut sample {
                 (sample.bytes, sample.is_refused) =
@@ -153,7 +162,7 @@ impl Handler for Calls {
                 Response(Err(crate::node::Error::NoLeader))
             }
             Ok(request) if request.is_read_of_many() => {
-                let calls = self.clone();
+                let calls = calls.clone();
                 let answer = async move {
                     let share = ReplyShare::default();
                     let response = calls.answer(request, deadline, &share).await?;
@@ -161,7 +170,10 @@ impl Handler for Calls {
                 };
                 return Ok(self.node.env().threads.spread(answer).await.map(count));
             }
-            Ok(request) => match self.answer(request, deadline, &ReplyShare::default()).await {
+            Ok(request) => match calls
+                .answer(request, deadline, &ReplyShare::default())
+                .await
+            {
                 Some(answered) => answered,
                 None => return Ok(None),
             },

@@ -114,18 +114,18 @@ impl Server {
                 return Ok(refusal);
             }
         }
-        let is_refused = {
+        let admitted = {
             let store = self.shared.load();
-            let is_refused = self.quota.refuses(&store, &command);
+            let admitted = self.admit_under_quota(&store, caller, &command);
             if store.revision_settings().is_some() {
                 let writer = self.holder(&store, caller)?.map(|holder| holder.accessor());
                 command = Stamped::attribute(command, writer, self.clock.unix_ms());
             }
-            is_refused
+            admitted
         };
-        if is_refused {
+        let Some(_pending) = admitted else {
             return Err(Box::pin(self.quota_refusal(caller)).await);
-        }
+        };
         match tokio::time::timeout_at(deadline, self.consensus.propose(command)).await {
             Ok(Ok(Outcome::Done)) if is_bootstrap => {
                 self.after_acl_bootstrap();

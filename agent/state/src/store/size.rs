@@ -1,4 +1,4 @@
-//! Estimates the memory that the state takes, and tells which commands make it grow.
+//! Estimates the memory that the state takes, and finds its largest parts.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -6,22 +6,15 @@ use std::convert::Infallible;
 use serde::{Deserialize, Serialize};
 
 use super::snapshot::{self, RowSink};
-use super::{
-    CatalogVerb, Command, ConfigEntryCommand, KvCommand, KvEntry, KvOp, PreparedQueryCommand,
-    Store, TxnOp,
-};
-use crate::entries::{intentions, rate_limit};
+use super::{KvEntry, Store};
 
 /// Memory beside the encoded form, in bytes. Measured: docs/operate/sizing.md.
-const KEY_BYTES: u64 = 112;
-const INSTANCE_BYTES: u64 = 1500;
-const ROW_BYTES: u64 = 300;
+pub(super) const KEY_BYTES: u64 = 112;
+pub(super) const INSTANCE_BYTES: u64 = 1500;
+pub(super) const ROW_BYTES: u64 = 300;
 
 /// Memory of a tombstone in bytes. Less than that of any key, so that each delete makes room.
 const TOMBSTONE_BYTES: u64 = 96;
-
-/// Largest value with which a lock is acquired or released without counting as growth.
-const LOCK_VALUE_BYTES_MAX: usize = 1024;
 
 /// Most prefixes and services in a list of the largest.
 const LARGEST_MAX: usize = 5;
@@ -29,6 +22,9 @@ const LARGEST_MAX: usize = 5;
 /// Most groups of keys that are told apart in one folder, and most levels of folders that are entered.
 const GROUPS_MAX: usize = 10_000;
 const DEPTH_MAX: usize = 4;
+
+/// Most characters that are added to the name of a group, to exclude other keys.
+const NARROWING_CHARS_MAX: usize = 8;
 
 /// A part of the state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +63,8 @@ impl Store {
         sizes.0
     }
 
-    /// The prefixes with the most bytes. Keys that were created after the index `since` count as added.
+    /// The prefixes with the most bytes. Each counts exactly the keys that its recursive delete removes, and none is empty.
+    /// Keys that were created after the index `since` count as added.
     pub fn largest_prefixes(&self, since: u64) -> Vec<StatePart> {
         let mut largest = self.groups_below("", since);
         for part in &mut largest {
@@ -100,80 +97,64 @@ impl Store {
         keep_largest(services.into_iter().map(|(name, part)| part.named(name)))
     }
 
-    /// Whether a command adds data that applications can do without for a while. Sessions, small locks, health checks,
-    /// intentions, ACLs and what limits clients never count, and neither do restores and replicated entries.
-    pub fn grows_by(&self, command: &Command) -> bool {
-        let is_new_node = |name: &str| self.tables.catalog.node_row(name).is_none();
-        let in_txn = |op: &TxnOp| match op {
-            TxnOp::Kv(command) => self.grows_by_key(command),
-            TxnOp::Node {
-                verb: CatalogVerb::Set | CatalogVerb::Cas(_),
-                node,
-            } => is_new_node(&node.node),
-            TxnOp::Service {
-                verb: CatalogVerb::Set | CatalogVerb::Cas(_),
-                node,
-                service,
-            } => !self.has_instance(node, &service.id),
-            _ => false,
-        };
-        match command {
-            Command::Kv(command) => self.grows_by_key(command),
-            Command::Txn(ops) => ops.iter().any(in_txn),
-            Command::Register(register) => {
-                let (node, mut services) = (&register.node.node, register.services.iter());
-                is_new_node(node) || services.any(|one| !self.has_instance(node, &one.id))
-            }
-            Command::CheckedEntry(ConfigEntryCommand::Set { entry, .. }) => {
-                ![rate_limit::KIND, intentions::KIND].contains(&entry.kind.as_str())
-                    && self.entry(&entry.kind, &entry.name).is_none()
-            }
-            Command::Prepared(PreparedQueryCommand::Create(_)) => true,
-            Command::Attributed { command, .. } => self.grows_by(command),
-            _ => false,
-        }
-    }
-
-    fn grows_by_key(&self, command: &KvCommand) -> bool {
-        let Some(value) = command.op.value() else {
-            return false;
-        };
-        let is_lock = matches!(command.op, KvOp::Lock { .. } | KvOp::Unlock { .. });
-        let old = self.tables.kv.entries.get(&command.key);
-        // Applications keep the state of their locks and semaphores in small keys, which vary in length.
-        let is_small = value.len() <= LOCK_VALUE_BYTES_MAX && (is_lock || old.is_some());
-        !is_small && old.is_none_or(|old| value.len() > old.value().len())
-    }
-
-    /// The largest groups of keys with a prefix: folders, or names that are equal up to a number or a separator.
-    fn groups_below(&self, prefix: &str, since: u64) -> Vec<StatePart> {
-        // Each has the name of its first key.
+    /// The largest groups of keys in a folder, each by a prefix that no other key has.
+    fn groups_below(&self, folder: &str, since: u64) -> Vec<StatePart> {
         let mut groups: BTreeMap<String, StatePart> = BTreeMap::new();
-        for entry in self.tables.kv.entries.with_prefix(prefix) {
-            let (key, start) = (entry.key(), prefix.len());
-            let folder = key[start..].find('/').map(|at| at + 1);
-            let stem = || key[start..].find(|c: char| c.is_ascii_digit() || "-_:.".contains(c));
-            let mut name = &key[..folder.or_else(stem).map_or(key.len(), |end| start + end)];
-            if !groups.contains_key(name) {
-                name = if groups.len() < GROUPS_MAX {
-                    name
-                } else {
-                    prefix
-                };
-                let first = || StatePart::default().named(key);
-                groups.entry(name.to_owned()).or_insert_with(first);
+        for entry in self.tables.kv.entries.with_prefix(folder) {
+            let name = group_of(entry.key(), folder);
+            // The command line drops a leading slash, and would delete other keys.
+            if !groups.contains_key(name) && groups.len() < GROUPS_MAX && !name.starts_with('/') {
+                groups.insert(name.to_owned(), StatePart::default().named(name));
             }
             if let Some(group) = groups.get_mut(name) {
                 group.add(bytes_of_key(&entry), entry.meta().create_index > since);
             }
         }
-        keep_largest(groups.into_iter().map(|(name, part)| {
-            match part.count == 1 && !name.ends_with('/') {
-                true => part,
-                false => part.named(&name),
-            }
-        }))
+        let largest = keep_largest(groups.into_values()).into_iter();
+        keep_largest(largest.filter_map(|group| self.narrow(group, folder, since)))
     }
+
+    /// The largest part of a group that has a prefix of its own: `job1` for `job10` to `job19` beside `jobs/`.
+    fn narrow(&self, mut part: StatePart, folder: &str, since: u64) -> Option<StatePart> {
+        let (group, entries) = (part.name.clone(), &self.tables.kv.entries);
+        if group != folder && group.ends_with('/') {
+            return Some(part);
+        }
+        for _ in 0..NARROWING_CHARS_MAX {
+            let (mut by_next, mut count) = (BTreeMap::<char, StatePart>::new(), 0);
+            for entry in entries.with_prefix(&part.name) {
+                count += 1;
+                if group_of(entry.key(), folder) == group
+                    && let Some(next) = entry.key()[part.name.len()..].chars().next()
+                {
+                    let is_added = entry.meta().create_index > since;
+                    (by_next.entry(next).or_default()).add(bytes_of_key(&entry), is_added);
+                }
+            }
+            if count == 1 {
+                let only = entries.with_prefix(&part.name).next()?;
+                return Some(part.named(only.key()));
+            }
+            if count == part.count && !part.name.is_empty() {
+                return Some(part);
+            }
+            let (next, largest) = by_next.into_iter().max_by_key(|(_, one)| one.bytes)?;
+            part = largest.named(&format!("{}{next}", part.name));
+        }
+        None
+    }
+}
+
+/// The start of a key that names its group in a folder: a subfolder, or the name up to a number or with a separator.
+fn group_of<'a>(key: &'a str, folder: &str) -> &'a str {
+    let name = &key[folder.len()..];
+    let stem = || {
+        let separator = name.find(['-', '_', ':', '.']).map(|at| at + 1);
+        let digit = name.find(|c: char| c.is_ascii_digit());
+        separator.into_iter().chain(digit).min()
+    };
+    let end = name.find('/').map(|at| at + 1).or_else(stem);
+    &key[..folder.len() + end.unwrap_or(name.len())]
 }
 
 impl StatePart {
@@ -196,7 +177,7 @@ fn keep_largest(parts: impl IntoIterator<Item = StatePart>) -> Vec<StatePart> {
     parts
 }
 
-fn encoded_len(row: &(impl Serialize + ?Sized)) -> u64 {
+pub(super) fn encoded_len(row: &(impl Serialize + ?Sized)) -> u64 {
     postcard::experimental::serialized_size(row).unwrap_or(0) as u64
 }
 

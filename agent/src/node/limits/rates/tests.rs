@@ -128,7 +128,7 @@ fn log_lines_about_refused_requests_are_limited_and_the_rest_is_counted() {
 fn an_agent_sends_no_more_requests_than_its_limit_allows() {
     let rates = server(calls(Some(1e-9), 2));
     for expected in [Ok(()), Ok(()), Err(Error::CallRateExceeded)] {
-        assert_eq!(rates.count_call(), expected);
+        assert_eq!(rates.count_call(|| READ), expected);
     }
     // The limit of answered requests is independent.
     assert_eq!(ask(&rates, READ), Ok(()));
@@ -147,7 +147,7 @@ fn the_config_entry_replaces_the_configured_limits_while_it_exists() {
     assert_eq!(ask(&rates, WRITE), Ok(()), "excluded");
     let write = Operation {
         name: "KVS.Apply",
-        kind: Kind::Write,
+        ..WRITE
     };
     assert_eq!(ask(&rates, write), Err(Error::RateExceeded));
     // A reload does not lift it.
@@ -186,13 +186,16 @@ fn a_reload_changes_limits_and_does_not_reset_unchanged_ones() {
     rates.set_limits(true, calls(Some(1e-9), 1));
     assert_eq!(ask(&rates, READ), Ok(()));
     assert_eq!(
-        (rates.count_call(), rates.count_call().is_err()),
+        (
+            rates.count_call(|| READ),
+            rates.count_call(|| READ).is_err()
+        ),
         (Ok(()), true)
     );
     rates.set_limits(true, calls(Some(1e-9), 1));
-    assert!(rates.count_call().is_err());
+    assert!(rates.count_call(|| READ).is_err());
     rates.set_limits(true, calls(None, 1));
-    assert_eq!(rates.count_call(), Ok(()));
+    assert_eq!(rates.count_call(|| READ), Ok(()));
     assert!(!rates.is_enabled());
     // A client answers no requests of other agents.
     rates.set_limits(false, enforcing);

@@ -13,7 +13,7 @@ fn the_folder_that_has_grown_is_named_and_its_delete_makes_room() {
     }
     let largest = f.store.largest_prefixes(since);
     let names: Vec<_> = largest.iter().map(|one| (&*one.name, one.count)).collect();
-    assert_eq!(names, [("app/jobs/", 20), ("tmp", 20)]);
+    assert_eq!(names, [("app/jobs/", 20), ("tmp-", 20)]);
     assert_eq!(largest[0].added_bytes, largest[0].bytes);
     let before = total(&f);
     f.kv("app/jobs/", KvOp::DeleteTree);
@@ -30,7 +30,7 @@ fn only_new_or_larger_data_is_growth() {
     let lock = |write| KvOp::Lock { write, session };
     for (key, op, grows) in [
         ("new", KvOp::Set(large(0)), true),
-        ("new", lock(large(10)), false),
+        ("new", lock(large(10)), true),
         ("new", lock(large(2000)), true),
         ("old", KvOp::Set(large(2000)), false),
         ("old", KvOp::Set(large(2001)), true),
@@ -41,8 +41,8 @@ fn only_new_or_larger_data_is_growth() {
             op,
         };
         let in_txn = Command::Txn(vec![TxnOp::Kv(command.clone())]);
-        assert_eq!(f.store.grows_by(&in_txn), grows, "{key} {grows}");
-        assert_eq!(f.store.grows_by(&Command::Kv(command)), grows);
+        assert_eq!(!f.store.growth(&in_txn).is_empty(), grows, "{key} {grows}");
+        assert_eq!(!f.store.growth(&Command::Kv(command)).is_empty(), grows);
     }
     let register = |node: &str, services| {
         Command::Register(Box::new(Register {
@@ -55,7 +55,78 @@ fn only_new_or_larger_data_is_growth() {
             checks: vec![serf(CheckStatus::Critical)],
         }))
     };
-    assert!(!f.store.grows_by(&register("n", vec![])));
-    assert!(f.store.grows_by(&register("n", vec![Service::default()])));
-    assert!(f.store.grows_by(&register("other", vec![])));
+    let rows = |node, services| f.store.growth(&register(node, services)).len();
+    assert_eq!(rows("n", vec![]), 0);
+    assert_eq!(rows("n", vec![Service::default()]), 1);
+    assert_eq!(rows("other", vec![]), 2);
+}
+
+#[test]
+fn a_named_prefix_has_exactly_the_keys_that_it_counts() {
+    for (stem, wanted) in [
+        ("job-", "job-"),
+        ("job", "job1"),
+        ("", "1"),
+        ("jobs/", "jobs/1"),
+    ] {
+        let mut f = Fixture::new();
+        for other in ["job", "jobs/definition", "jobserver/config", "/jobs", "é"] {
+            f.set(other, "needed");
+        }
+        for number in 100..150 {
+            f.set(&format!("{stem}{number}"), "");
+        }
+        let largest = f.store.largest_prefixes(0);
+        assert_eq!((&*largest[0].name, largest[0].count), (wanted, 50));
+        for part in largest {
+            let keys = f.store.kv_entries();
+            let deleted =
+                keys.filter(|one| one.key().starts_with(part.name.trim_start_matches('/')));
+            assert_eq!(deleted.count() as u64, part.count, "{part:?}");
+        }
+    }
+}
+
+#[test]
+fn bad_news_changes_the_catalog_and_only_for_the_worse() {
+    use CheckStatus::{Critical, Passing, Warning};
+    let check = |id: &str, status| Check {
+        check_id: id.into(),
+        status,
+        ..Check::default()
+    };
+    let is_bad = |f: &Fixture, checks| {
+        f.store.is_bad_news(&Register {
+            node: Node {
+                node: "N".into(),
+                ..Node::default()
+            },
+            skip_node_update: true,
+            services: Vec::new(),
+            checks,
+        })
+    };
+    let mut f = Fixture::new();
+    f.register("n", vec![], vec![check("a", Warning), check("b", Warning)]);
+    let orphan = Check {
+        service_id: "missing".into(),
+        ..check("new", Critical)
+    };
+    for (checks, wanted) in [
+        (vec![check("a", Critical)], true),
+        (vec![check("a", Critical), check("b", Warning)], true),
+        (vec![check("new", Warning)], true),
+        (vec![], false),
+        (vec![check("a", Warning)], false),
+        (vec![check("a", Critical), check("a", Warning)], false),
+        (vec![check("a", Critical), check("b", Passing)], false),
+        (vec![check("new", Passing)], false),
+        (vec![orphan], false),
+    ] {
+        assert_eq!(is_bad(&f, checks.clone()), wanted, "{checks:?}");
+    }
+    let leaked = (0..64).map(|number| check(&number.to_string(), Critical));
+    f.register("n", vec![], leaked.collect());
+    assert!(!is_bad(&f, vec![check("new", Critical)]));
+    assert!(is_bad(&f, vec![check("_node_maintenance", Critical)]));
 }

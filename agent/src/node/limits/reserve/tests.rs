@@ -1,0 +1,116 @@
+//! Leaks of each kind against the reserve, on one node and without tokens.
+
+use super::*;
+use agent_state::{
+    Check, Command, KvCommand, KvOp, KvWrite, Node, Register, Service, Session, Stamped,
+};
+
+#[derive(Default)]
+struct Leader {
+    store: Store,
+    reserve: Reserve,
+}
+
+impl Leader {
+    fn admit(&mut self, command: &Command) -> Option<PendingWrite> {
+        let (rows, load) = (self.store.growth(command), || Arc::new(self.store.clone()));
+        self.reserve.admit(&rows, None, 0, Instant::now(), load)
+    }
+
+    fn write(&mut self, command: Command) -> bool {
+        let is_admitted = self.admit(&command).is_some();
+        if is_admitted {
+            let stamped = Stamped {
+                unix_ms: 1,
+                command,
+            };
+            self.store.apply(self.store.last_index() + 1, &stamped);
+        }
+        is_admitted
+    }
+}
+
+fn key(key: String, len: usize) -> Command {
+    let value = vec![0; len].into();
+    let op = KvOp::Set(KvWrite { value, flags: 0 });
+    Command::Kv(KvCommand { key, op })
+}
+
+fn instance(node: &str, name: &str, id: &str, check: &str) -> Command {
+    Command::Register(Box::new(Register {
+        node: Node {
+            node: node.into(),
+            ..Node::default()
+        },
+        skip_node_update: true,
+        services: vec![Service {
+            id: id.into(),
+            service: name.into(),
+            ..Service::default()
+        }],
+        checks: vec![Check {
+            check_id: check.into(),
+            service_id: id.into(),
+            ..Check::default()
+        }],
+    }))
+}
+
+fn session(number: usize, name: &str) -> Command {
+    Command::SessionCreate(Box::new(Session {
+        name: name.into(),
+        ..Session::plain(Uuid::from_u128(number as u128), "n")
+    }))
+}
+
+/// A generated name without digits.
+fn letters(number: usize) -> String {
+    let letter = |digit| char::from(digit - b'0' + b'g');
+    format!("{number:06}").bytes().map(letter).collect()
+}
+
+#[test]
+fn each_leak_ends_within_half_the_reserve_and_leaves_room_for_a_failover() {
+    let leaks: [fn(usize) -> Command; 10] = [
+        |n| key(format!("apps/jobs/{n}"), 0),
+        |n| key(format!("apps/jobs/{}/state", letters(n)), 100),
+        |n| key(letters(n), 100),
+        |n| key("log".into(), n * 1000),
+        |n| instance("n", "job", &format!("job-{n}"), &format!("c{n}")),
+        |n| instance("n", &format!("job-{}", letters(n)), &letters(n), "c"),
+        |n| instance(&letters(n), "job", "job", "c"),
+        |n| instance("n", "job", "job", &letters(n)),
+        |n| session(n, ""),
+        |n| session(n, &format!("worker {n}")),
+    ];
+    for leak in leaks {
+        let (mut leader, what) = (Leader::default(), leak(1));
+        assert!(leader.write(key("apps/vault/keyring".into(), 1)));
+        assert!(leader.write(instance("n", "db", "db", "db")));
+        assert!((1..5000).any(|n| !leader.write(leak(n))), "{what:?}");
+        let used: u64 = leader.reserve.charges.values().map(|one| one.bytes).sum();
+        assert!(used <= BYTES_MIN / 2, "{what:?}");
+        for n in 0..5 {
+            for command in [
+                session(10_000 + n, "Vault Lock"),
+                key(format!("apps/vault/core/leader/{n}"), 1500),
+                instance("n", "web", &format!("web-{n}"), &format!("web-{n}")),
+            ] {
+                assert!(leader.write(command.clone()), "{command:?} after {what:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn deleted_rows_are_refunded_and_pending_ones_are_not() {
+    let mut leader = Leader::default();
+    let write = |n| key(format!("a/{n}"), 50_000);
+    for n in 0..100 {
+        assert!(leader.write(write(n)));
+        let (key, op) = ("a/".into(), KvOp::DeleteTree);
+        assert!(leader.write(Command::Kv(KvCommand { key, op })));
+    }
+    let pending: Vec<_> = (100..200).filter_map(|n| leader.admit(&write(n))).collect();
+    assert!((1..=10).contains(&pending.len()));
+}

@@ -1,0 +1,93 @@
+//! Writes that take an instance out of service. Neither the quota nor a rate limit refuses them.
+//!
+//! Each must change the catalog for the worse, so their number is bounded by the good news that was admitted before.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Check, CheckStatus, Command, Deregister, Node, Register, Store};
+
+/// Most checks of one instance or node among which a new one is bad news. More are a leak: checks start as critical.
+const CHECKS_MAX: usize = 64;
+
+impl Command {
+    /// Whether it has the form of bad news. Only [`Store::worsens_health`] tells whether it is news.
+    pub fn may_be_bad_news(&self) -> bool {
+        match self {
+            Self::Deregister(_) => true,
+            Self::Register(register) => {
+                let mut statuses = register.checks.iter().map(|check| check.status);
+                register.services.is_empty() && statuses.any(|one| one != CheckStatus::Passing)
+            }
+            _ => false,
+        }
+    }
+}
+
+impl Store {
+    /// Whether a command is bad news: such a registration, or the deregistration of a row that exists.
+    pub fn worsens_health(&self, command: &Command) -> bool {
+        let row = |node| self.tables.catalog.node_row(node);
+        match command {
+            Command::Register(register) => self.is_bad_news(register),
+            Command::Deregister(Deregister::Node { node }) => row(node).is_some(),
+            Command::Deregister(Deregister::Service { node, id }) => self.has_instance(node, id),
+            Command::Deregister(Deregister::Check { node, id }) => {
+                row(node).is_some_and(|row| row.checks.get(id).is_some())
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether a registration changes only checks, makes none better, and makes one worse or adds a failing one.
+    ///
+    /// Checks with an unchanged status may be among them, because an agent repeats a write whose outcome is unknown.
+    pub fn is_bad_news(&self, register: &Register) -> bool {
+        let Some(row) = self.tables.catalog.node_row(&register.node.node) else {
+            return false;
+        };
+        let keeps_node = register.skip_node_update || is_same_node(&row.node, &register.node);
+        if !keeps_node || !register.services.is_empty() {
+            return false;
+        }
+        let mut added = BTreeMap::<&str, usize>::new();
+        let mut ids = BTreeSet::new();
+        let mut is_worse = false;
+        for check in &register.checks {
+            let service = check.service_id.as_str();
+            // Either would make a write that changes nothing, and can be repeated forever.
+            let lacks_service = !service.is_empty() && !row.services.contains_key(service);
+            if lacks_service || !ids.insert(&check.check_id) {
+                return false;
+            }
+            match row.checks.get(&check.check_id) {
+                Some(old) if check.status < old.status => return false,
+                Some(old) => is_worse |= check.status > old.status,
+                None => {
+                    let count = added.entry(service).or_default();
+                    *count += 1;
+                    let has_room = row.checks.of(service).len() + *count <= CHECKS_MAX;
+                    if check.status == CheckStatus::Passing || !(has_room || is_maintenance(check))
+                    {
+                        return false;
+                    }
+                    is_worse = true;
+                }
+            }
+        }
+        is_worse
+    }
+}
+
+fn is_same_node(stored: &Node, sent: &Node) -> bool {
+    let sent = Node {
+        create_index: stored.create_index,
+        modify_index: stored.modify_index,
+        ..sent.clone()
+    };
+    *stored == sent
+}
+
+fn is_maintenance(check: &Check) -> bool {
+    check.check_id == "_node_maintenance"
+        || check.check_id.strip_prefix("_service_maintenance:") == Some(&check.service_id)
+}
