@@ -153,3 +153,29 @@ fn a_sidecar_restarts_while_the_servers_are_down_but_only_with_a_known_token() {
     let _second = start(&mesh, &own);
     upstream.wait_for("/", "api");
 }
+
+#[test]
+fn a_denial_reaches_a_proxy_whose_token_is_limited() {
+    if !unless_consul("has no limits of tokens") {
+        return;
+    }
+    let mut mesh = Mesh::with_acls();
+    let agent = mesh.start_server();
+    let client = mesh.start_agent("B", json!({"retry_join": [agent.ip]}));
+    mesh.cluster["B"].wait_for_leader();
+    agent.intentions("api", json!([{"Name": "web", "Action": "allow"}]));
+    let token = agent.new_token("api", &format!("{READ_ALL} {}", write_rules("api")));
+    let _api = mesh.instance(&holder(&client, &token), "api", "api", json!({}));
+    let web = mesh.instance(&agent, "web", "web", upstreams(&["api"]));
+    web.port(9000).wait_for("/", "api");
+    let limits = json!({"Clients": [{"AccessorID": token["AccessorID"], "Rate": 0}]});
+    let entry = json!({"Kind": "rate-limit", "Name": "global", "Config": limits});
+    agent.call("PUT", "config", &entry);
+    // The first change may end a blocking query from before the limit.
+    for action in ["deny", "allow", "deny"] {
+        agent.intentions("api", json!([{"Name": "web", "Action": action}]));
+        wait_until(action, || {
+            web.port(9000).tally("/", 1).contains_key("api") == (action == "allow")
+        });
+    }
+}

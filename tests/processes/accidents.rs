@@ -4,6 +4,8 @@
 use serde_json::{Value, json};
 use tests::{Cluster, Output, SERVERS, eventually, run};
 
+mod protections;
+
 const ROOT: &str = "11111111-1111-4111-8111-111111111111";
 const APP: &str = "22222222-2222-4222-8222-222222222222";
 const APP_ID: &str = "33333333-3333-4333-8333-333333333333";
