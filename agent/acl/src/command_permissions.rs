@@ -7,9 +7,10 @@ use std::sync::Arc;
 use super::{Access, Denied, ResolvedToken, Resource, config_entry_permissions};
 use agent_state::entries::{self, ConfigEntry, intentions};
 use agent_state::{
-    AclCommand, Answer, CatalogVerb, Check, Command, ConfigEntryCommand, Deregister, KvCommand,
-    KvOp, KvRead, Node, PreparedQuery, PreparedQueryCommand, Query, Register, RevisedTable,
-    RevisionCommand, Scope, Service, Store, TxnError, TxnOp, TxnResult, Undo, VirtualIpCommand,
+    AclCommand, Answer, CatalogVerb, Check, CheckStatus, Command, ConfigEntryCommand, Deregister,
+    KvCommand, KvOp, KvRead, Node, PreparedQuery, PreparedQueryCommand, Query, Register,
+    RevisedTable, RevisionCommand, Scope, Service, Store, TxnError, TxnOp, TxnResult, Undo,
+    VirtualIpCommand,
 };
 use uuid::Uuid;
 
@@ -99,6 +100,10 @@ impl ResolvedToken {
     /// An unchanged node needs no `node:write`, so that an agent can register services with a token for services only.
     fn check_register(&self, store: &Store, register: &Register) -> Result<(), Denied> {
         let node = &register.node.node;
+        // Whoever may remove the instances of a node may also report them as failed.
+        if self.may(Resource::Node, node, Write) && reports_only_failures(store, register) {
+            return Ok(());
+        }
         let known = node_row(store, node);
         let stays = known.is_some_and(|known| {
             register.skip_node_update || has_same_content(&known, &register.node)
@@ -317,6 +322,22 @@ impl ResolvedToken {
             TxnOp::Node { .. } | TxnOp::Service { .. } | TxnOp::Check { .. } => Ok(()),
         }
     }
+}
+
+/// Whether a registration has only checks of an existing node, of which none passes or is better than in the catalog.
+fn reports_only_failures(store: &Store, register: &Register) -> bool {
+    let node = &register.node.node;
+    let is_failure = |check: &Check| {
+        let old = || check_row(store, node, &check.check_id);
+        // An external monitor would run a definition, and could make the check pass.
+        check.definition.is_empty()
+            && check.status != CheckStatus::Passing
+            && old().is_none_or(|old| old.status <= check.status)
+    };
+    register.skip_node_update
+        && register.services.is_empty()
+        && register.checks.iter().all(is_failure)
+        && node_row(store, node).is_some()
 }
 
 fn internal() -> Denied {

@@ -7,8 +7,8 @@ use super::login::without_secrets;
 use super::{Access, Denied, ResolvedToken, Resource, config_entry_permissions};
 use agent_state::{
     AclAnswer, AclMethod, AclQuery, AclToken, Answer, Check, Difference, GraphAnswer, GraphQuery,
-    Mergeable, PreparedQuery, Query, RevisedTable, RevisionAnswer, RowVersion, ServiceHealth,
-    TxnResult,
+    Mergeable, NodeInfo, PreparedQuery, Query, RevisedTable, RevisionAnswer, RowVersion,
+    SERF_HEALTH, ServiceHealth, TxnResult,
 };
 
 use Access::{List, Read, Write};
@@ -69,6 +69,7 @@ impl ResolvedToken {
             | Query::Merged(_)
             | Query::VirtualIp { .. }
             | Query::NodeInfos { .. }
+            | Query::NodeInventory { .. }
             | Query::CaRoots => Ok(()),
         }
     }
@@ -163,16 +164,10 @@ impl ResolvedToken {
                 });
                 left || some
             }
-            Answer::NodeInfos(found) => {
-                let mut left = keep(found, |row| self.may(Resource::Node, &row.node.node, Read));
-                for row in found {
-                    left |= keep(&mut row.services, |row| {
-                        self.may(Resource::Service, &row.service, Read)
-                    });
-                    left |= keep(&mut row.checks, |check| self.sees_check(check));
-                }
-                left
+            Answer::NodeInfos(found) if matches!(query, Query::NodeInventory { .. }) => {
+                self.filter_inventory(found)
             }
+            Answer::NodeInfos(found) => self.filter_nodes(found),
             Answer::Checks(checks) => keep(checks, |check| self.sees_check(check)),
             Answer::ServiceHealth(rows) => {
                 if let Some(target) = mesh_target(query)
@@ -249,6 +244,40 @@ impl ResolvedToken {
             | Answer::CaConfig(_)
             | Answer::History(_) => false,
         }
+    }
+
+    fn filter_nodes(&self, found: &mut Vec<NodeInfo>) -> bool {
+        let mut left = keep(found, |row| self.may(Resource::Node, &row.node.node, Read));
+        for row in found {
+            left |= keep(&mut row.services, |row| {
+                self.may(Resource::Service, &row.service, Read)
+            });
+            left |= keep(&mut row.checks, |check| self.sees_check(check));
+        }
+        left
+    }
+
+    /// A token that may remove the rows of a node learns which ones there are. For any other token, only hidden rows of
+    /// the node's agent count as filtered, and not those that the leader writes.
+    fn filter_inventory(&self, found: &mut Vec<NodeInfo>) -> bool {
+        let Some(info) = found.first_mut() else {
+            return false;
+        };
+        info.services.retain(|row| !row.is_of_server());
+        info.checks.retain(|row| row.check_id != SERF_HEALTH);
+        if !self.may(Resource::Node, &info.node.node, Write) {
+            let has_rows = !(info.services.is_empty() && info.checks.is_empty());
+            return self.filter_nodes(found) && has_rows;
+        }
+        for row in &mut info.services {
+            if !self.may(Resource::Service, &row.service, Read) {
+                *row = Arc::new(row.redacted());
+            }
+        }
+        for row in info.checks.iter_mut().filter(|row| !self.sees_check(row)) {
+            *row = Arc::new(row.redacted());
+        }
+        false
     }
 
     fn filter_entry_history(&self, answer: &mut RevisionAnswer) -> bool {

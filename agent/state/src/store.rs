@@ -63,8 +63,8 @@ pub use ca::{CaCommand, CaConfig, CaRoot, CaRoots, HIDDEN};
 pub use canonical::{ACL_TABLE, CANONICAL_VERSION};
 pub use catalog::{
     Check, CheckStatus, Mesh, Node, NodeInfo, PREFETCH_ROWS, Prefetch, RegisteredProxy,
-    SERF_HEALTH, Service, ServiceAddress, ServiceHealth, ServiceNode, ServicesOfNode, SmallMap,
-    Weights, prefetch,
+    SERF_HEALTH, SERVERS_SERVICE, Service, ServiceAddress, ServiceHealth, ServiceNode,
+    ServicesOfNode, SmallMap, Weights, prefetch,
 };
 pub use clone::CloneOrigin;
 pub use command::{
@@ -675,6 +675,7 @@ impl Tables {
                 Answer::ServiceNodes(self.instances(service, tags))
             }
             Query::NodeServices { node } => Answer::NodeServices(catalog.services_on(node)),
+            Query::NodeInventory { node } => Answer::NodeInfos(catalog.infos(Some(node))),
             Query::NodeInfos { node } => Answer::NodeInfos(catalog.infos(node.as_deref())),
             Query::NodeChecks { node } => Answer::Checks(catalog.checks_on(node)),
             Query::ServiceChecks { service } => Answer::Checks(catalog.checks_of(service)),

@@ -192,3 +192,42 @@ fn a_new_prepared_query_cannot_replace_the_query_of_somebody_else() {
     let holder = holder(&writes("query", &["mine"]));
     assert!(holder.check_command(&store, &create("mine")).is_err());
 }
+
+#[test]
+fn node_write_may_only_make_an_instance_less_healthy() {
+    use agent_state::CheckStatus::{Critical, Passing, Warning};
+    let web = Service {
+        id: "w".into(),
+        service: "web".into(),
+        ..Service::default()
+    };
+    let report = |status, services| {
+        let check = Check {
+            check_id: "up".into(),
+            service_id: "w".into(),
+            status,
+            ..Check::default()
+        };
+        Command::Register(Box::new(Register {
+            skip_node_update: true,
+            ..register("n1", services, vec![check])
+        }))
+    };
+    for (old, new, wanted) in [
+        (Passing, Warning, true),
+        (Passing, Critical, true),
+        (Critical, Warning, false),
+        (Warning, Passing, false),
+        (Passing, Passing, false),
+    ] {
+        let mut store = store();
+        apply(&mut store, report(old, vec![web.clone()]));
+        let may = |node, services| {
+            holder(&writes("node", &[node]))
+                .check_command(&store, &report(new, services))
+                .is_ok()
+        };
+        assert_eq!(may("n1", Vec::new()), wanted, "{old} to {new}");
+        assert!(!may("n2", Vec::new()) && !may("n1", vec![web.clone()]));
+    }
+}

@@ -275,6 +275,7 @@ impl Operation {
             ) => "Health.ServiceNodes",
             Query::Instances { .. } => "Internal.ServiceDump",
             Query::Node { .. } | Query::NodeInfos { node: Some(_) } => "Internal.NodeInfo",
+            Query::NodeInventory { .. } => return exempt("Internal.NodeInventory"),
             Query::NodeInfos { node: None } => "Internal.NodeDump",
             Query::ServiceGroup(_) => "Catalog.ListServices",
             Query::ExportedServices => "Internal.ExportedPeeredServices",

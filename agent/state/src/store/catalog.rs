@@ -7,6 +7,7 @@ mod lookups;
 mod prefetch;
 mod proxies;
 mod queries;
+mod redaction;
 mod session_checks;
 mod small_map;
 mod table;
@@ -14,6 +15,7 @@ mod types;
 
 pub use prefetch::{PREFETCH_ROWS, Prefetch, prefetch};
 pub use proxies::RegisteredProxy;
+pub use redaction::SERVERS_SERVICE;
 pub use small_map::SmallMap;
 pub(super) use table::{Catalog, NodeDump, TableIndexes, Unhealthy};
 pub use types::{

@@ -93,6 +93,7 @@ impl Tables {
             }
             Query::NodeServices { node }
             | Query::NodeChecks { node }
+            | Query::NodeInventory { node }
             | Query::NodeInfos { node: Some(node) } => catalog.rows_on(node),
             Query::NodeInfos { node: None } => nodes + instances + lookups.checks_len(None),
             Query::StateChecks { state } => match CheckStatus::parse(state) {

@@ -215,6 +215,12 @@ pub enum Query {
     ServiceGroup(ServiceGroup),
     /// The history of keys and config entries. Release 0.3.0 does not know it.
     Revisions(Box<RevisionQuery>),
+    /// One node as [`Answer::NodeInfos`], for the sync of its agent. With `node:write`, rows that the token may not read
+    /// are redacted instead of left out. Release 0.4.0 does not know it.
+    NodeInventory {
+        /// Its name; case does not matter.
+        node: String,
+    },
 }
 
 /// Services that the control plane for Envoy lists. Append only.
@@ -514,7 +520,7 @@ impl Tables {
                 },
             },
             Query::NodeInfos { node: None } => Indexes::same(catalog.index.any()),
-            Query::NodeInfos { node: Some(node) } => Indexes {
+            Query::NodeInfos { node: Some(node) } | Query::NodeInventory { node } => Indexes {
                 shown: catalog.index.any(),
                 ..catalog.node_indexes(node)
             },

@@ -62,7 +62,7 @@ impl Topic {
             | Query::ExportedServices
             | Query::ServiceGroup(_)
             | Query::Merged(_)
-            | Query::NodeInfos { .. }
+            | Query::NodeInfos { node: None }
             | Query::Graph(_)
             | Query::Revisions(_)
             | Query::IngressHealth { .. } => Topic::Applied,
@@ -71,9 +71,11 @@ impl Topic {
                 Topic::Prefix(prefix.as_str().into())
             }
             Query::Nodes { .. } => Topic::Nodes,
-            Query::Node { node } | Query::NodeServices { node } | Query::NodeChecks { node } => {
-                Topic::Node(lower(node))
-            }
+            Query::Node { node }
+            | Query::NodeServices { node }
+            | Query::NodeChecks { node }
+            | Query::NodeInfos { node: Some(node) }
+            | Query::NodeInventory { node } => Topic::Node(lower(node)),
             Query::Services { .. } | Query::Instances { .. } => Topic::Services,
             Query::ServiceNodes { service, .. }
             | Query::ServiceChecks { service }
