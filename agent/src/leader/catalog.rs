@@ -16,7 +16,7 @@ use agent_state::{
 pub use queue::Queue;
 
 /// Id and name of the service whose instances are the servers.
-const CONSUL: &str = "consul";
+const CONSUL: &str = agent_state::SERVERS_SERVICE;
 
 /// A change of one node in the catalog.
 #[derive(Debug, Clone, PartialEq)]
@@ -124,7 +124,8 @@ fn register(
         node: member.name.clone(),
     }) {
         Answer::NodeServices(Some(services)) => {
-            services.services.iter().find(|s| s.id == CONSUL).cloned()
+            let found = services.services.into_iter().find(|s| s.id == CONSUL);
+            found.filter(|found| service.is_some() || found.is_of_server())
         }
         _ => None,
     };

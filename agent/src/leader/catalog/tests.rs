@@ -365,3 +365,22 @@ fn more_names_than_a_slice_are_compared_in_turn_although_each_list_is_shorter() 
     });
     assert_eq!(has_more, [true, false]);
 }
+
+#[test]
+fn client_keeps_its_own_service_with_the_id_of_the_servers() {
+    let mut store = Store::default();
+    settle(&mut store, &[member(1, "consul", Status::Alive)]);
+    let client = [member(1, "node", Status::Alive)];
+    assert_eq!(settle(&mut store, &client), 1, "it is no longer a server");
+    let Command::Register(mut own) = external("N1", None) else {
+        panic!()
+    };
+    own.skip_node_update = true;
+    own.services.push(Service {
+        id: CONSUL.into(),
+        service: "consul-agent".into(),
+        ..Service::default()
+    });
+    apply(&mut store, Command::Register(own));
+    assert_eq!(settle(&mut store, &client), 0);
+}
