@@ -63,7 +63,16 @@ pub enum Error {
     CallRateExceeded,
 }
 
+/// The refusal of a server without ACLs to resolve a token. The wire has only this text.
+const ACL_DISABLED: &str =
+    "ACLs are disabled on this server, but enabled on the agent that asked it to resolve a token";
+
 impl Error {
+    /// The error of a server without ACLs that is asked to resolve a token.
+    pub(crate) fn acl_disabled() -> Self {
+        Self::Refused(ACL_DISABLED.to_owned())
+    }
+
     /// The error of a write that the quota of the state refuses.
     pub fn quota_exceeded(detail: &str) -> Self {
         Self::Refused(format!("{QUOTA_EXCEEDED}{detail}"))

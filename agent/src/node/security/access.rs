@@ -1,6 +1,7 @@
 //! ACL checks. Each handle of a node has a caller; the server that answers a request checks the caller's permissions.
 
 mod primary;
+mod refresh;
 mod waiting;
 
 use std::collections::HashMap;
@@ -422,21 +423,37 @@ impl Node {
                 });
                 found_or_denied(known.holder)
             }
-            known => match self.fetch_token_rules(secret).await {
-                Ok(holder) => Ok(holder),
-                // A rate limit says nothing about the token, so the request fails instead of using `down_policy`.
-                Err(error @ (Error::Denied(_) | Error::CallRateExceeded | Error::RateExceeded)) => {
-                    Err(error)
+            known => {
+                let cached = known.as_ref().and_then(|known| known.holder.clone());
+                let resolved = match cached.filter(|_| acl.down_policy != DownPolicy::Deny) {
+                    Some(cached) => self.refresh_token_rules(secret, cached).await,
+                    None => self.fetch_token_rules(secret).await,
+                };
+                match resolved {
+                    Ok(holder) => Ok(holder),
+                    // A rate limit says nothing about the token, so the request fails instead of using `down_policy`.
+                    Err(
+                        error @ (Error::Denied(_) | Error::CallRateExceeded | Error::RateExceeded),
+                    ) => Err(error),
+                    Err(error) => self.without_servers(known, error),
                 }
-                Err(error) => self.without_servers(known, error),
-            },
+            }
         }
     }
 
     async fn fetch_token_rules(&self, secret: &str) -> Result<SharedResolvedToken, Error> {
         let request = Request::TokenRules(Secret(secret.to_owned()));
         self.check_rate_limit(|| Operation::GRANT)?;
-        match self.with_caller(Caller::Agent).ask_servers(&request).await {
+        let response = self.with_caller(Caller::Agent).ask_servers(&request).await;
+        self.cache_token_rules(secret, response)
+    }
+
+    fn cache_token_rules(
+        &self,
+        secret: &str,
+        response: Result<Answer, Error>,
+    ) -> Result<SharedResolvedToken, Error> {
+        match response {
             Ok(Answer::TokenRules(granted)) => {
                 let acl = &self.inner.config.acl;
                 let resolver = new_resolver(acl, &self.inner.config.datacenter);
@@ -469,11 +486,19 @@ impl Node {
                 found_or_denied(known.holder)
             }
             (DownPolicy::Deny | DownPolicy::ExtendCache | DownPolicy::AsyncCache, _) => {
-                tracing::warn!(target: "acl", "no server could resolve a token, so it has no permissions: {error}");
-                holder(TokenRules {
+                let no_rules = TokenRules {
                     rules: Vec::new(),
                     ..unrestricted_rules()
-                })
+                };
+                if error == Error::acl_disabled() {
+                    // ACLs are being turned on, and no token exists yet: the default policy decides.
+                    let config = &self.inner.config;
+                    return Ok(Arc::new(
+                        new_resolver(&config.acl, &config.datacenter).compile(&no_rules)?,
+                    ));
+                }
+                tracing::warn!(target: "acl", "no server could resolve a token, so it has no permissions: {error}");
+                holder(no_rules)
             }
         }
     }
@@ -521,8 +546,7 @@ impl Server {
     /// Answers [`Request::TokenRules`].
     pub(in crate::node) fn token_rules(&self, secret: &str) -> Result<Answer, Error> {
         let Some(authorizer) = &self.authorizer else {
-            let why = "ACLs are disabled on this server, but enabled on the agent that asked it to resolve a token";
-            return Err(Error::Refused(why.to_owned()));
+            return Err(Error::acl_disabled());
         };
         // The caller keeps the rules, and those of a new server may be incomplete. A voter has been up to date before.
         if self.consensus.state_age().is_none() {
