@@ -472,7 +472,12 @@ fn create_folder(env: &Env, path: &Path) -> Result<(), StartError> {
         path: path.to_owned(),
         source,
     };
-    env.disk.create_dir_all(path).map_err(failed)
+    env.disk.create_dir_all(path).map_err(failed)?;
+    for parent in path.ancestors().skip(1) {
+        // Makes the new names survive a power loss. A parent that the agent may not open was not created by it.
+        let _ = env.disk.sync_dir(parent);
+    }
+    Ok(())
 }
 
 /// The node id: the one in the data directory, else the one of `-node-id`, else a new one. It is then stored in the
