@@ -11,6 +11,7 @@ mod outage;
 mod proxies;
 mod quota;
 mod servers;
+mod sync;
 
 use crate::leader::autopilot::ServerHealth;
 use crate::node::ClusterObservations;
@@ -38,6 +39,7 @@ pub(crate) fn problems(
             .map(|why| shortage(&observed.node, why)),
     );
     found.extend(local::problems(observed));
+    found.extend(sync::not_stored(observed));
     found.extend(alarms::problems(observed));
     match &observed.health {
         // Any other explanation would be a guess.
@@ -50,6 +52,7 @@ pub(crate) fn problems(
             found.extend(expiring_root(observed, unix_ms));
             let usage = observed.state_usage.as_ref();
             found.extend(usage.and_then(|usage| quota::problem(usage, observed.owner.is_some())));
+            found.extend(sync::not_synced(observed));
             found.extend(proxies::problems(&observed.proxies, &observed.node));
         }
     }

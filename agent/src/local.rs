@@ -1,9 +1,13 @@
 //! Services and checks that are registered on this agent: persists them, runs the checks, and syncs the catalog.
 //!
-//! The agent is authoritative for its own node: the catalog follows it (`anti_entropy.rs`), and unknown entries are
-//! removed. `table.rs` decides what to do, without a clock or a socket. This file and the others carry it out.
+//! `table.rs` has what the agent was told, and nothing else. Three followers compare themselves with it: the data
+//! directory (`persistence.rs`), the tasks of the checks (`run.rs`), and the catalog (`sync.rs`). The agent is
+//! authoritative for its own node, so unknown rows are removed from the catalog.
 
+mod alias;
 mod anti_entropy;
+mod definitions;
+mod join;
 mod load;
 mod maintenance;
 mod output;
@@ -11,36 +15,37 @@ mod persistence;
 mod probe;
 mod register;
 mod run;
+mod store;
+mod sync;
 mod table;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use crate::rpc::{self, ReadOptions, Reply};
-use crate::service_definition::{self, CheckDefinition, Kind, RawDefinition};
+use crate::service_definition;
 use crate::tls::Tls;
 use agent_env::Env;
-use agent_state::{Check, CheckStatus, Command, Node, Outcome, Query};
-use maintenance::maintenance;
+use agent_state::{Check, Command, Node, Outcome, Query};
 use persistence::Persistence;
 use table::{Table, TableSettings};
 
 pub use anti_entropy::full_sync_interval;
-pub use table::{
-    CatalogToken, LocalCheck, LocalService, NODE_MAINTENANCE, SERVICE_MAINTENANCE, Source,
-};
+pub use maintenance::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+pub use sync::{Cause, Refusal, Row, SyncReport, Unsynced};
+pub use table::{CatalogToken, LocalCheck, LocalService};
 
 /// How long the agent waits for a pending write to the catalog when it leaves.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -74,8 +79,13 @@ pub struct Settings {
 
 /// The part of the servers' interface that local services need.
 pub trait Servers: Send + Sync + 'static {
-    /// Reads from the replicated state.
-    fn read(&self, query: Query, options: ReadOptions) -> BoxFuture<'_, Result<Reply, rpc::Error>>;
+    /// Reads from the replicated state with the given token.
+    fn read(
+        &self,
+        token: &CatalogToken,
+        query: Query,
+        options: ReadOptions,
+    ) -> BoxFuture<'_, Result<Reply, rpc::Error>>;
     /// Proposes a command with the given token, and waits until it is applied.
     fn propose(
         &self,
@@ -160,18 +170,18 @@ pub struct Local {
 struct Inner {
     env: Env,
     settings: Settings,
-    own: ArcSwap<Node>,
+    /// Locked last, and never across a call to the disk once the agent runs.
     table: Mutex<Table>,
+    sync: Mutex<sync::SyncState>,
     /// Incremented at each change.
     version: watch::Sender<u64>,
     /// The version up to which the anti-entropy task has tried to write the changes.
     attempted: watch::Sender<u64>,
-    /// Ends the pause of the anti-entropy task after a failure.
-    sync_now: Notify,
-    /// Serializes changes, so that the files match the table.
-    registering: tokio::sync::Mutex<()>,
-    persistence: Option<Persistence>,
-    runners: Mutex<BTreeMap<String, AbortOnDropHandle<()>>>,
+    wants_full_sync: AtomicBool,
+    /// `None` without a data directory.
+    persistence: Arc<tokio::sync::Mutex<Option<Persistence>>>,
+    store_error: watch::Sender<Option<String>>,
+    runners: Mutex<BTreeMap<String, run::Runner>>,
     servers: watch::Sender<Option<Arc<dyn Servers>>>,
     stop: CancellationToken,
     tasks: Mutex<Vec<AbortOnDropHandle<()>>>,
@@ -187,7 +197,7 @@ impl Local {
     /// Creates an empty registry.
     pub fn new(env: Env, settings: Settings) -> Self {
         let table_settings = TableSettings {
-            node: settings.node.node.clone(),
+            sidecar_ports: settings.sidecar_ports,
             output_max: settings.output_max,
             discard_output: settings.discard_output,
             update_interval: settings.update_interval,
@@ -195,16 +205,16 @@ impl Local {
             expose_ports: settings.expose_ports,
         };
         let persistence = settings.data_dir.as_ref();
-        let persistence = persistence.map(|folder| Persistence::new(env.disk.clone(), folder));
+        let persistence = persistence.map(|directory| Persistence::new(&env, directory));
         Self {
             inner: Arc::new(Inner {
-                own: ArcSwap::from_pointee(settings.node.clone()),
-                table: Mutex::new(Table::new(table_settings)),
+                table: Mutex::new(Table::new(table_settings, settings.node.clone())),
+                sync: Mutex::default(),
                 version: watch::Sender::new(0),
                 attempted: watch::Sender::new(0),
-                sync_now: Notify::new(),
-                registering: tokio::sync::Mutex::default(),
-                persistence,
+                wants_full_sync: AtomicBool::new(false),
+                persistence: Arc::new(persistence.into()),
+                store_error: watch::Sender::new(None),
                 runners: Mutex::default(),
                 servers: watch::Sender::new(None),
                 stop: CancellationToken::new(),
@@ -215,17 +225,18 @@ impl Local {
         }
     }
 
-    /// Starts the tasks that sync the catalog and handle timeouts.
+    /// Starts the tasks that sync the catalog, store changes and handle timeouts.
     pub fn start(&self, servers: Arc<dyn Servers>) {
         self.inner.servers.send_replace(Some(servers.clone()));
         let anti_entropy = tokio::spawn(anti_entropy::run(self.clone(), servers));
+        let store = tokio::spawn(store::run(self.clone()));
         let timers = self
             .inner
             .env
             .threads
             .spawn_timer(run::run_timers(self.clone()));
         let mut tasks = lock(&self.inner.tasks);
-        tasks.extend([anti_entropy, timers].map(AbortOnDropHandle::new));
+        tasks.extend([anti_entropy, store, timers].map(AbortOnDropHandle::new));
     }
 
     /// Stops all tasks. Waits for a pending write, so that it does not happen after a leave.
@@ -242,155 +253,13 @@ impl Local {
 
     /// Changes the node's metadata.
     pub fn set_meta(&self, meta: BTreeMap<String, String>) {
-        let own = Node {
-            meta: meta.into(),
-            ..(*self.node()).clone()
-        };
-        if own != *self.node() {
-            self.inner.own.store(Arc::new(own));
-            self.table().node_in_sync = false;
-            self.changed();
-        }
+        Arc::make_mut(&mut self.table().node).meta = meta.into();
+        self.changed();
     }
 
     /// The node's entry in the catalog.
     pub fn node(&self) -> Arc<Node> {
-        self.inner.own.load_full()
-    }
-
-    /// Registers a check from the API.
-    ///
-    /// # Errors
-    /// See [`Error`]; nothing changes then.
-    pub async fn register_check(&self, raw: &RawDefinition) -> Result<(), Error> {
-        let definition = raw.to_check()?;
-        self.allow_scripts(std::slice::from_ref(&definition), Source::Api)?;
-        let service = &definition.service_id;
-        if !service.is_empty() && !self.table().services.contains_key(service) {
-            return Err(Error::NoService(service.clone()));
-        }
-        let registering = self.inner.registering.lock().await;
-        let id = definition.id.clone();
-        self.persist(
-            move |persistence, raw: RawDefinition| persistence.save_check(&id, &raw),
-            raw.clone(),
-        )
-        .await?;
-        self.put_check(definition, Source::Api)?;
-        drop(registering);
-        self.wait_for_catalog().await;
-        Ok(())
-    }
-
-    fn put_check(&self, definition: CheckDefinition, source: Source) -> Result<(), Error> {
-        let (id, service) = (definition.id.clone(), definition.service_id.clone());
-        let mut table = self.table();
-        if !service.is_empty() && !table.services.contains_key(&service) {
-            return Err(Error::NoService(service));
-        }
-        table.put_check(Arc::new(definition), source, Instant::now());
-        drop(table);
-        self.restart([id]);
-        self.changed();
-        Ok(())
-    }
-
-    /// Removes a check.
-    ///
-    /// # Errors
-    /// When it does not exist.
-    pub async fn deregister_check(&self, id: &str) -> Result<(), Error> {
-        let registering = self.inner.registering.lock().await;
-        if !self.table().drop_check(id, Instant::now()) {
-            return Err(Error::UnknownCheck(id.to_owned()));
-        }
-        self.restart([id.to_owned()]);
-        self.changed();
-        self.delete_persisted_checks(&[id.to_owned()]).await?;
-        drop(registering);
-        self.wait_for_catalog().await;
-        Ok(())
-    }
-
-    /// Sets the status of a TTL check, as reported through the API.
-    ///
-    /// # Errors
-    /// When the check does not exist or has no TTL.
-    pub async fn heartbeat(
-        &self,
-        id: &str,
-        status: CheckStatus,
-        output: &str,
-    ) -> Result<(), Error> {
-        let (now, random) = (Instant::now(), self.inner.env.random.next_u64());
-        let changed = self.table().heartbeat(id, status, output, now, random);
-        match changed {
-            Ok(true) => self.changed(),
-            Ok(false) => {}
-            Err(table::NoHeartbeat::NoCheck) => return Err(Error::UnknownCheck(id.to_owned())),
-            Err(table::NoHeartbeat::NoTtl) => return Err(Error::NoTtl(id.to_owned())),
-        }
-        let Some(check) = self.check(id) else {
-            return Ok(());
-        };
-        let Kind::Ttl(ttl) = check.definition.kind else {
-            return Ok(());
-        };
-        let state = persistence::CheckState {
-            id: id.to_owned(),
-            status: check.row.status,
-            output: check.row.output.clone(),
-            expires_unix_ms: self.inner.env.clock.unix_ms() + ttl.as_millis() as u64,
-        };
-        self.persist(|persistence, state| persistence.save_state(&state), state)
-            .await?;
-        if changed == Ok(true) && !check.in_sync {
-            // Without a leader, a client that waits longer would be late with its next report.
-            let _ = tokio::time::timeout(ttl / 2, self.wait_for_catalog()).await;
-        }
-        Ok(())
-    }
-
-    /// Enables maintenance mode of the node or a service with a reason, or disables it. The check of the node is
-    /// synced with `token`, and that of a service with the token of the service.
-    ///
-    /// # Errors
-    /// When the service does not exist.
-    pub async fn set_maintenance(
-        &self,
-        service: Option<&str>,
-        reason: Option<&str>,
-        token: &str,
-    ) -> Result<(), Error> {
-        let (id, service) = match service {
-            None => (NODE_MAINTENANCE.to_owned(), ""),
-            Some(service) => (format!("{SERVICE_MAINTENANCE}{service}"), service),
-        };
-        if !service.is_empty() && !self.table().services.contains_key(service) {
-            return Err(Error::UnknownService(service.to_owned()));
-        }
-        let registering = self.inner.registering.lock().await;
-        match reason {
-            Some(reason) if !self.table().checks.contains_key(&id) => {
-                let token = if service.is_empty() { token } else { "" };
-                let definition = maintenance(&id, service, reason, token);
-                let raw = persistence::raw_maintenance(&definition);
-                self.persist(
-                    move |persistence, raw: RawDefinition| persistence.save_check(&id, &raw),
-                    raw,
-                )
-                .await?;
-                self.put_check(definition, Source::Api)?;
-            }
-            None if self.table().drop_check(&id, Instant::now()) => {
-                self.changed();
-                self.delete_persisted_checks(&[id]).await?;
-            }
-            _ => return Ok(()),
-        }
-        drop(registering);
-        self.wait_for_catalog().await;
-        Ok(())
+        self.table().node.clone()
     }
 
     /// All services by id.
@@ -405,8 +274,7 @@ impl Local {
 
     /// The token with which a service is written to the catalog.
     pub fn token_of_service(&self, id: &str) -> Option<CatalogToken> {
-        let table = self.table();
-        Some(table.token_of_service(table.services.get(id)?))
+        Some(self.table().services.get(id)?.token.clone())
     }
 
     /// All checks by id.
@@ -457,73 +325,15 @@ impl Local {
         self.inner.version.send_modify(|version| *version += 1);
     }
 
-    fn allow_scripts(&self, checks: &[CheckDefinition], source: Source) -> Result<(), Error> {
-        let settings = &self.inner.settings;
-        if !checks.iter().any(CheckDefinition::runs_program) {
-            return Ok(());
-        }
-        match source {
-            Source::Api if !settings.scripts_from_api => Err(Error::NoScripts),
-            Source::File if !settings.scripts_from_files => Err(Error::NoScriptsInFiles),
-            _ => Ok(()),
-        }
+    fn sync(&self) -> MutexGuard<'_, sync::SyncState> {
+        lock(&self.inner.sync)
     }
 
-    /// Restarts the tasks of these checks, and stops those of removed ones.
-    fn restart(&self, ids: impl IntoIterator<Item = String>) {
-        for id in ids {
-            // First, so that of two threads the one with the newer definition starts its task last.
-            let mut runners = lock(&self.inner.runners);
-            let definition = self.check(&id).map(|check| check.definition);
-            runners.remove(&id);
-            if let Some(definition) = definition
-                && run::needs_task(&definition, &self.inner.settings.node.node)
-                && !self.inner.stop.is_cancelled()
-            {
-                let runner = self
-                    .inner
-                    .env
-                    .threads
-                    .spawn_timer(run::check(self.clone(), definition));
-                runners.insert(id, AbortOnDropHandle::new(runner));
-            }
-        }
-    }
-
-    /// Records the result of a run.
-    fn report(&self, id: &str, status: CheckStatus, output: &str) {
-        let (now, random) = (Instant::now(), self.inner.env.random.next_u64());
-        let changed = self.table().report(id, status, output, now, random);
-        if changed {
-            self.changed();
-        }
-    }
-
-    async fn delete_persisted_checks(&self, ids: &[String]) -> Result<(), Error> {
-        if ids.is_empty() {
-            return Ok(());
-        }
-        let delete = |persistence: &Persistence, ids: Vec<String>| {
-            ids.iter().try_for_each(|id| persistence.delete_check(id))
-        };
-        self.persist(delete, ids.to_vec()).await
-    }
-
-    /// Runs a disk operation on a separate thread, so that it does not block requests.
-    async fn persist<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Persistence, T) -> Result<(), Error> + Send + 'static,
-        with: T,
-    ) -> Result<(), Error> {
-        let Some(persistence) = self.inner.persistence.clone() else {
-            return Ok(());
-        };
-        if !self.inner.env.disk.wants_threads() {
-            return work(&persistence, with);
-        }
-        match tokio::task::spawn_blocking(move || work(&persistence, with)).await {
-            Ok(done) => done,
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        }
+    /// Changes definitions in the table, and tells its followers.
+    fn update<T>(&self, change: impl FnOnce(&mut Table, Instant) -> T) -> T {
+        let outcome = change(&mut self.table(), Instant::now());
+        self.changed();
+        self.reconcile_runners(|_, _| None);
+        outcome
     }
 }

@@ -85,7 +85,7 @@ fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
 }
 
 /// The definition of a service or a check in the normalized form, before validation.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawDefinition(pub(crate) Value);
 
 impl RawDefinition {

@@ -1,110 +1,44 @@
-//! Loads and reloads definitions: those from configuration files, and those persisted in the data folder.
+//! Fills the table at the start, and applies configuration files to it.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::persistence::{self, Persistence};
-use super::register::warn_about_name;
-use super::{Error, Local, LocalService, Source};
-use crate::service_definition::{RawDefinition, ServiceDefinition};
+use super::definitions::{Definitions, Source};
+use super::persistence::Persistence;
+use super::table::{LastResult, Table};
+use super::{Error, Local, run};
+use crate::service_definition::RawDefinition;
+use agent_state::CheckStatus;
+
+/// Output of a stored check that may no longer run.
+const SCRIPT_DISABLED: &str = "This check does not run, because scripts from the API are disabled: set 'enable_script_checks', or deregister it";
 
 impl Local {
-    /// Loads the definitions from files, then those persisted in the data folder. The former take precedence.
+    /// Loads what the data directory has, and applies the definitions from files as a reload does.
+    ///
+    /// # Errors
+    /// The first invalid definition in a file, or if the data directory cannot be read.
     pub async fn open(
         &self,
         services: &[RawDefinition],
         checks: &[RawDefinition],
     ) -> Result<(), Error> {
-        let found = self
-            .inner
-            .persistence
-            .as_ref()
-            .map(Persistence::load)
-            .transpose()?
-            .unwrap_or_default();
-        let persisted = found.services.iter().map(RawDefinition::to_service);
-        let persisted: Vec<ServiceDefinition> = persisted.filter_map(Result::ok).collect();
-        // Persisted ports of sidecars must not be assigned to others.
-        let persisted_ports = persisted
-            .iter()
-            .filter(|definition| definition.sidecar)
-            .map(|definition| definition.service.port);
-        // Checks from files may belong to persisted services, which follow after the others.
-        let belongs = |id: &str| persisted.iter().any(|own| own.service.id == id);
-        let is_later = |raw: &RawDefinition| raw.to_check().is_ok_and(|c| belongs(&c.service_id));
-        let (later, checks): (Vec<_>, Vec<_>) = checks.iter().cloned().partition(is_later);
-        let later = later.iter().map(RawDefinition::to_check);
-        let later = later.collect::<Result<Vec<_>, _>>()?;
-        self.allow_scripts(&later, Source::File)?;
-        self.reload_with_reserved_ports(services, &checks, &persisted_ports.collect())?;
-        let Some(persistence) = &self.inner.persistence else {
-            return Ok(());
+        let mut persistence = self.inner.persistence.lock().await;
+        let were_healthy = match persistence.as_mut() {
+            Some(persistence) => self.restore(persistence, services, checks)?,
+            None => {
+                self.apply_files(&mut self.table(), services, checks)?;
+                BTreeSet::new()
+            }
         };
-        let unix_ms = self.inner.env.clock.unix_ms();
-        for raw in found.services {
-            if let Err(error) = self.restore_service(&raw, persistence) {
-                tracing::warn!(target: "agent", "ignoring a service persisted in the data dir: {error}");
-            }
-        }
-        for check in later {
-            if let Err(error) = self.put_check(check, Source::File) {
-                tracing::warn!(target: "agent", "ignoring a check from a configuration file: {error}");
-            }
-        }
-        for raw in found.checks {
-            if let Err(error) = self.restore_check(&raw, persistence) {
-                tracing::warn!(target: "agent", "ignoring a check persisted in the data dir: {error}");
-            }
-        }
-        let now = Instant::now();
-        for state in found.states {
-            let left = Duration::from_millis(state.expires_unix_ms.saturating_sub(unix_ms));
-            if !left.is_zero() {
-                let mut table = self.table();
-                table.restore(&state.id, state.status, &state.output, left, now);
-            }
-        }
-        super::run::probe_mesh_services(self).await;
+        run::start_checks(self, &were_healthy).await;
+        self.store_blocking(&mut persistence);
         self.changed();
         Ok(())
     }
 
-    fn restore_service(&self, raw: &RawDefinition, persistence: &Persistence) -> Result<(), Error> {
-        let (raw, sidecar) = raw.split()?;
-        let definition = raw.to_service()?;
-        let id = &definition.service.id;
-        if self.table().services.contains_key(id) {
-            return persistence.delete_service(id);
-        }
-        self.allow_scripts(&definition.checks, Source::Api)?;
-        if let Some(sidecar) = sidecar {
-            // Persisted by a version that did not support sidecars.
-            let (id, sidecar_id) = (id.clone(), sidecar.id());
-            let sidecar = self.assign_port(sidecar, &BTreeSet::new())?;
-            persistence.save_service(&sidecar_id, &sidecar)?;
-            persistence.save_service(&id, &raw)?;
-            self.restore_service(&sidecar, persistence)?;
-        }
-        let now = Instant::now();
-        self.table()
-            .put_service(&definition, Source::Api, false, now);
-        self.restart(definition.checks.iter().map(|check| check.id.clone()));
-        Ok(())
-    }
-
-    fn restore_check(&self, raw: &RawDefinition, persistence: &Persistence) -> Result<(), Error> {
-        let definition = persistence::check(raw)?;
-        let id = definition.id.clone();
-        if self.table().checks.contains_key(&id) {
-            return persistence.delete_check(&id);
-        }
-        self.put_check(definition, Source::Api)
-    }
-
-    /// Replaces the definitions from files. Unchanged services and checks keep their state.
+    /// Replaces the definitions from files. Unchanged services and checks keep their state. May block on the disk.
     ///
     /// # Errors
     /// The first invalid definition; nothing changes then.
@@ -113,84 +47,64 @@ impl Local {
         services: &[RawDefinition],
         checks: &[RawDefinition],
     ) -> Result<(), Error> {
-        self.reload_with_reserved_ports(services, checks, &BTreeSet::new())
-    }
-
-    /// Like [`Local::reload`], without assigning the ports in `reserved`.
-    fn reload_with_reserved_ports(
-        &self,
-        services: &[RawDefinition],
-        checks: &[RawDefinition],
-        reserved: &BTreeSet<u16>,
-    ) -> Result<(), Error> {
-        let services = self.with_sidecars(services, reserved)?;
-        let checks = checks.iter().map(RawDefinition::to_check);
-        let checks = checks.collect::<Result<Vec<_>, _>>()?;
-        for service in &services {
-            self.allow_scripts(&service.checks, Source::File)?;
+        self.update(|table, _| self.apply_files(table, services, checks))?;
+        // Otherwise the disk is busy, and the background task stores the change.
+        if let Ok(mut persistence) = self.inner.persistence.try_lock() {
+            self.store_blocking(&mut persistence);
         }
-        self.allow_scripts(&checks, Source::File)?;
-        let is_defined = |id: &str| services.iter().any(|service| service.service.id == id);
-        for check in &checks {
-            let id = &check.service_id;
-            // Other services from files are removed below.
-            let stays = |own: LocalService| own.source == Source::Api;
-            if !id.is_empty() && !is_defined(id) && !self.service(id).is_some_and(stays) {
-                return Err(Error::NoService(id.clone()));
-            }
-        }
-        let named: BTreeSet<&String> = services
-            .iter()
-            .flat_map(|service| service.checks.iter())
-            .chain(&checks)
-            .map(|check| &check.id)
-            .collect();
-        let mut touched: Vec<String> = Vec::new();
-        {
-            let mut table = self.table();
-            let now = Instant::now();
-            let is_named = |id: &str| named.contains(&id.to_owned());
-            touched.extend(table.drop_missing_from_files(is_defined, is_named, now));
-            for service in &services {
-                if !table.has_service(service) {
-                    warn_about_name(service);
-                    touched.extend(service.checks.iter().map(|check| check.id.clone()));
-                    touched.extend(table.put_service(service, Source::File, false, now));
-                }
-            }
-            for check in checks {
-                if !table.has_check(&check) {
-                    touched.push(check.id.clone());
-                    table.put_check(Arc::new(check), Source::File, now);
-                }
-            }
-        }
-        self.restart(touched);
-        self.changed();
         Ok(())
     }
 
-    /// Validates the services, each followed by its sidecar if it requests one.
-    fn with_sidecars(
+    /// Returns the IDs of the checks that were not critical before the restart.
+    fn restore(
         &self,
+        persistence: &mut Persistence,
         services: &[RawDefinition],
-        reserved: &BTreeSet<u16>,
-    ) -> Result<Vec<ServiceDefinition>, Error> {
-        let split = services.iter().map(RawDefinition::split);
-        let split = split.collect::<Result<Vec<_>, _>>()?;
-        let mut reserved = reserved.clone();
-        for (raw, _) in &split {
-            reserved.insert(raw.to_service()?.service.port);
+        checks: &[RawDefinition],
+    ) -> Result<BTreeSet<String>, Error> {
+        let (table, now) = (&mut *self.table(), Instant::now());
+        // Checks from either source may belong to services from the other, so stored checks come last.
+        let mut stored = persistence.load_definitions(table)?;
+        let mut stored_checks = Definitions::default();
+        std::mem::swap(&mut stored.checks, &mut stored_checks.checks);
+        table.put(stored, false, now);
+        self.apply_files(table, services, checks)?;
+        (stored_checks.checks).retain(|id, _| !table.checks.contains_key(id));
+        table.put(stored_checks, false, now);
+        let maintenance = persistence.load_empty_maintenance(table)?;
+        table.put(maintenance, false, now);
+        let mut results = persistence.load_results(table, now)?;
+        for (id, _) in table.checks.iter().filter(|(_, own)| !self.may_run(own)) {
+            tracing::warn!(target: "agent", "{SCRIPT_DISABLED}: check={id}");
+            let result = LastResult {
+                output: SCRIPT_DISABLED.to_owned(),
+                ..LastResult::default()
+            };
+            results.insert(id.clone(), result);
         }
-        let mut all = Vec::new();
-        for (raw, sidecar) in split {
-            all.push(raw.to_service()?);
-            if let Some(sidecar) = sidecar {
-                let definition = self.assign_port(sidecar, &reserved)?.to_service()?;
-                reserved.insert(definition.service.port);
-                all.push(definition);
-            }
+        table.restore(&results, now);
+        results.retain(|_, result| result.status != CheckStatus::Critical);
+        Ok(results.into_keys().collect())
+    }
+
+    fn apply_files(
+        &self,
+        table: &mut Table,
+        services: &[RawDefinition],
+        checks: &[RawDefinition],
+    ) -> Result<(), Error> {
+        let files = Definitions::from_files(services, checks, table)?;
+        if files.runs_programs() && !self.inner.settings.scripts_from_files {
+            return Err(Error::NoScriptsInFiles);
         }
-        Ok(all)
+        let stays = |id: &str| {
+            table
+                .services
+                .get(id)
+                .is_some_and(|own| own.source != Source::File)
+        };
+        files.require_services(stays)?;
+        table.replace_files(files, Instant::now());
+        Ok(())
     }
 }

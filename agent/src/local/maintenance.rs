@@ -2,12 +2,40 @@
 
 use std::time::Duration;
 
-use crate::service_definition::{CheckDefinition, Kind};
+use serde_json::json;
+
+use crate::service_definition::{CheckDefinition, Kind, RawDefinition};
 use agent_state::CheckStatus;
 use agent_types::Secret;
 
-/// Creates the critical check that puts the node or a service into maintenance mode.
-pub(super) fn maintenance(id: &str, service: &str, reason: &str, token: &str) -> CheckDefinition {
+/// Id of the check that represents the node's maintenance mode.
+pub const NODE_MAINTENANCE: &str = "_node_maintenance";
+/// Prefix of the ids of checks that represent a service's maintenance mode; the service's id follows.
+pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+
+/// The ID of the check for a service, or for the node if `service` is empty.
+pub(super) fn id(service: &str) -> String {
+    match service {
+        "" => NODE_MAINTENANCE.to_owned(),
+        _ => format!("{SERVICE_MAINTENANCE}{service}"),
+    }
+}
+
+/// The check in its stored form.
+pub(super) fn definition(service: &str, reason: &str, token: &str) -> RawDefinition {
+    RawDefinition(json!({
+        "maintenance": id(service),
+        "serviceid": service,
+        "notes": reason,
+        "token": token,
+    }))
+}
+
+/// Reads the stored form; `None` for any other check.
+pub(super) fn read(raw: &RawDefinition) -> Option<CheckDefinition> {
+    let id = raw.0["maintenance"].as_str()?;
+    let [service, reason, token] =
+        ["serviceid", "notes", "token"].map(|key| raw.0[key].as_str().unwrap_or_default());
     let (what, name) = match service {
         "" => ("node", "Node Maintenance Mode"),
         _ => ("service", "Service Maintenance Mode"),
@@ -18,7 +46,7 @@ pub(super) fn maintenance(id: &str, service: &str, reason: &str, token: &str) ->
         ),
         reason => reason.to_owned(),
     };
-    CheckDefinition {
+    Some(CheckDefinition {
         id: id.to_owned(),
         name: name.to_owned(),
         notes,
@@ -33,5 +61,5 @@ pub(super) fn maintenance(id: &str, service: &str, reason: &str, token: &str) ->
         failures_before_warning: 0,
         failures_before_critical: 0,
         token: Secret(token.to_owned()),
-    }
+    })
 }

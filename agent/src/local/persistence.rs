@@ -1,236 +1,265 @@
-//! Persistence of services and checks in the data folder: one file per definition, and one per TTL check's last result.
+//! Keeps the data directory equal to the table: one file for each service and each check from the API, and one for the
+//! last result of each check.
+//!
+//! Checks are written before their service and deleted after it, so that no crash leaves a service without its checks.
 
+mod directory;
+
+use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
-use super::Error;
-use super::maintenance::maintenance;
-use crate::service_definition::{CheckDefinition, Kind, RawDefinition};
-use agent_env::{Disk, Shortage, text_file, write_atomic};
+use super::definitions::{Definitions, check_ids, read_check};
+use super::join::outer_join;
+use super::table::{LastResult, Table};
+use super::{Error, maintenance};
+use crate::service_definition::RawDefinition;
+use agent_env::Env;
 use agent_state::CheckStatus;
+use directory::{Changes, Directory};
 
-/// Longest file name in bytes. File systems allow 255, and `.tmp` is appended.
-const NAME_MAX: usize = 200;
-
-/// Reads and writes the files in a data folder.
-#[derive(Clone)]
+/// The files in a data directory, and what they contain.
 pub(super) struct Persistence {
-    disk: Arc<dyn Disk>,
-    services: PathBuf,
-    checks: PathBuf,
-    states: PathBuf,
+    env: Env,
+    services: Directory<Arc<RawDefinition>>,
+    checks: Directory<Arc<RawDefinition>>,
+    results: Directory<LastResult>,
 }
 
-/// The persisted services, checks and results.
-#[derive(Default)]
-pub(super) struct PersistedState {
-    pub(super) services: Vec<RawDefinition>,
-    pub(super) checks: Vec<RawDefinition>,
-    pub(super) states: Vec<CheckState>,
+/// The differences between the table and the data directory.
+pub(super) struct Unstored {
+    services: Changes<Arc<RawDefinition>>,
+    checks: Changes<Arc<RawDefinition>>,
+    results: Changes<LastResult>,
 }
 
-/// Last result of a TTL check.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct CheckState {
-    #[serde(rename = "CheckID")]
-    pub(super) id: String,
-    pub(super) status: CheckStatus,
-    pub(super) output: String,
-    #[serde(rename = "ExpiresUnixMs")]
-    pub(super) expires_unix_ms: u64,
+impl Unstored {
+    pub(super) fn is_empty(&self) -> bool {
+        self.services.is_empty() && self.checks.is_empty() && self.results.is_empty()
+    }
 }
 
 /// Content of a definition's file.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Document {
+struct DefinitionFile {
     version: u32,
     definition: Value,
 }
 
 const VERSION: u32 = 1;
 
+/// Content of a result's file.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ResultFile {
+    #[serde(rename = "CheckID")]
+    id: String,
+    status: CheckStatus,
+    output: String,
+    /// 0 if no TTL is running.
+    expires_unix_ms: u64,
+}
+
 impl Persistence {
-    pub(super) fn new(disk: Arc<dyn Disk>, data_dir: &Path) -> Self {
+    pub(super) fn new(env: &Env, data_dir: &Path) -> Self {
         let checks = data_dir.join("checks");
         Self {
-            disk,
-            services: data_dir.join("services"),
-            states: checks.join("state"),
-            checks,
+            services: Directory::new(env.disk.clone(), data_dir.join("services")),
+            results: Directory::new(env.disk.clone(), checks.join(directory::RESULTS)),
+            checks: Directory::new(env.disk.clone(), checks),
+            env: env.clone(),
         }
     }
 
-    /// Reads all files. Unreadable ones are logged and left in place.
+    /// Reads the stored definitions. Damaged files are logged and left in place, with the rest of their service.
+    ///
+    /// Releases before 0.5.0 stored checks and sidecars inside their service. Such a file differs from the table, so
+    /// the next [`Persistence::store`] splits it.
     ///
     /// # Errors
     /// A shortage of descriptors or memory: an agent that went on without these services would deregister them.
-    pub(super) fn load(&self) -> Result<PersistedState, Error> {
-        let raw = |document: Document| match document.version {
-            VERSION => Ok(RawDefinition::persisted(document.definition)),
-            other => Err(format!(
-                "format version {other}, but this binary supports up to {VERSION}"
-            )),
-        };
-        Ok(PersistedState {
-            services: self.read_all(&self.services, raw)?,
-            checks: self.read_all(&self.checks, raw)?,
-            states: self.read_all(&self.states, Ok)?,
-        })
+    pub(super) fn load_definitions(&mut self, table: &Table) -> Result<Definitions, Error> {
+        let mut all = Definitions::default();
+        self.checks.load(|file| {
+            let raw = decode(file)?;
+            let check = read_check(&raw).map_err(|error| error.to_string())?;
+            all.add_check(&raw).map_err(|error| error.to_string())?;
+            Ok((check.id, raw))
+        })?;
+        self.services.load(|file| {
+            let raw = decode(file)?;
+            if let Some(id) = check_ids(&raw).find(|id| self.checks.is_damaged(id)) {
+                return Err(format!("the file of its check {id:?} cannot be read"));
+            }
+            let mut add = || -> Result<String, Error> {
+                let id = raw.split()?.0.to_service()?.service.id;
+                all.add_service(&raw, table).map(|()| id)
+            };
+            Ok((add().map_err(|error| error.to_string())?, raw))
+        })?;
+        for (id, (check, _)) in &all.checks {
+            if self.services.is_damaged(&check.service_id) {
+                self.checks.files.remove(id);
+            }
+        }
+        Ok(all)
     }
 
-    fn read_all<T: serde::de::DeserializeOwned, U>(
-        &self,
-        folder: &Path,
-        convert: impl Fn(T) -> Result<U, String>,
-    ) -> Result<Vec<U>, Error> {
-        let Ok(names) = unless_shortage(folder, self.disk.read_dir(folder))? else {
-            return Ok(Vec::new());
-        };
-        let parse = |bytes: io::Result<Vec<u8>>| {
-            let bytes = bytes.map_err(|e| e.to_string())?;
-            let text = text_file::decode(bytes).map_err(|e| e.to_string())?;
-            let value = serde_json::from_str(&text).map_err(|e| e.to_string())?;
-            convert(value)
-        };
-        let mut found = Vec::new();
-        for name in names {
-            // Editors leave backups such as `web~` and `.web.swp`.
-            let text = name.to_string_lossy();
-            let is_leftover = text.ends_with('~') || text.starts_with(['.', '#']);
-            let path = folder.join(&name);
-            if is_leftover || path == self.states || path.extension().is_some_and(|e| e == "tmp") {
-                continue;
-            }
-            match parse(unless_shortage(&path, self.disk.read(&path))?) {
-                Ok(value) => found.push(value),
-                Err(error) => {
-                    tracing::warn!(target: "agent", "ignoring {}: {error}", path.display());
-                }
+    /// The maintenance checks whose files exist, but had no room for their content.
+    pub(super) fn load_empty_maintenance(&mut self, table: &Table) -> Result<Definitions, Error> {
+        let mut found = Definitions::default();
+        for service in table.services.keys().map(String::as_str).chain([""]) {
+            let id = maintenance::id(service);
+            if self.checks.is_damaged(&id) {
+                found.add_check(&maintenance::definition(service, "", ""))?;
+                self.checks.files.insert(id, None);
             }
         }
         Ok(found)
     }
 
-    pub(super) fn save_service(&self, id: &str, raw: &RawDefinition) -> Result<(), Error> {
-        self.write(&self.services, id, raw)
-            .map_err(failed("service", id))
+    /// Reads the last results. A damaged one counts as critical.
+    pub(super) fn load_results(
+        &mut self,
+        table: &Table,
+        now: Instant,
+    ) -> Result<BTreeMap<String, LastResult>, Error> {
+        let unix_ms = self.env.clock.unix_ms();
+        self.results.load(|file: ResultFile| {
+            let left = Duration::from_millis(file.expires_unix_ms.saturating_sub(unix_ms));
+            let result = LastResult {
+                status: file.status,
+                output: file.output,
+                expires: now.checked_add(left).filter(|_| !left.is_zero()),
+            };
+            Ok((file.id, result))
+        })?;
+        for id in table.checks.keys() {
+            if self.results.is_damaged(id) {
+                self.results.files.insert(id.clone(), None);
+            }
+        }
+        let files = self.results.files.clone().into_iter();
+        Ok(files
+            .map(|(id, result)| (id, result.unwrap_or_default()))
+            .collect())
     }
 
-    pub(super) fn save_check(&self, id: &str, raw: &RawDefinition) -> Result<(), Error> {
-        self.write(&self.checks, id, raw)
-            .map_err(failed("check", id))
+    /// Stores definitions before they enter the table. Without room for all of them, it changes nothing.
+    pub(super) fn store_ahead(&mut self, definitions: &Definitions) -> io::Result<()> {
+        let (mut services, mut checks) = (Changes::default(), Changes::default());
+        for (id, (_, source)) in &definitions.services {
+            services.compare(id, source.stored(), self.services.files.get(id));
+        }
+        for (id, (_, source)) in &definitions.checks {
+            checks.compare(id, source.stored(), self.checks.files.get(id));
+        }
+        self.write_definitions(&services, &checks)
     }
 
-    /// Writes a TTL check's result without `fsync`: each heartbeat writes a new one, which replaces a lost one.
-    pub(super) fn save_state(&self, state: &CheckState) -> Result<(), Error> {
-        let write = || {
-            self.disk.create_dir_all(&self.states)?;
-            let path = self.states.join(file_name(&state.id));
-            let temporary = path.with_extension("tmp");
-            let file = self.disk.create(&temporary)?;
-            file.write_all_at(json!(state).to_string().as_bytes(), 0)?;
-            self.disk.rename(&temporary, &path)
-        };
-        write().map_err(failed("the state of check", &state.id))
-    }
-
-    pub(super) fn delete_service(&self, id: &str) -> Result<(), Error> {
-        self.remove(&self.services, id)
-            .map_err(failed("service", id))
-    }
-
-    pub(super) fn delete_check(&self, id: &str) -> Result<(), Error> {
-        let removed = self.remove(&self.checks, id);
-        removed
-            .and_then(|()| self.remove(&self.states, id))
-            .map_err(failed("check", id))
-    }
-
-    fn write(&self, folder: &Path, id: &str, raw: &RawDefinition) -> io::Result<()> {
-        let document = Document {
-            version: VERSION,
-            definition: raw.0.clone(),
-        };
-        self.disk.create_dir_all(folder)?;
-        let bytes = json!(document).to_string();
-        write_atomic(&*self.disk, &folder.join(file_name(id)), bytes.as_bytes())
-    }
-
-    fn remove(&self, folder: &Path, id: &str) -> io::Result<()> {
-        let path = folder.join(file_name(id));
-        match self.disk.exists(&path) {
-            true => self.disk.remove_file(&path),
-            false => Ok(()),
+    /// Compares the table with the files, without touching the disk.
+    pub(super) fn unstored(&self, table: &Table) -> Unstored {
+        let (mut services, mut checks, mut results) =
+            <(Changes<_>, Changes<_>, Changes<_>)>::default();
+        for (id, own, file) in outer_join(&table.services, &self.services.files) {
+            services.compare(id, own.and_then(|own| own.source.stored()), file);
+        }
+        for (id, own, file) in outer_join(&table.checks, &self.checks.files) {
+            checks.compare(id, own.and_then(|own| own.source.stored()), file);
+        }
+        for (id, own, file) in outer_join(&table.checks, &self.results.files) {
+            match (own.filter(|own| table.has_result(own)), file) {
+                (Some(own), Some(Some(stored))) if stored.is_current(own) => {}
+                (own, _) => results.compare(id, own.map(LastResult::of).as_ref(), file),
+            }
+        }
+        Unstored {
+            services,
+            checks,
+            results,
         }
     }
-}
 
-/// Turns a shortage into an error, and leaves other results as they are.
-fn unless_shortage<T>(path: &Path, result: io::Result<T>) -> Result<io::Result<T>, Error> {
-    match result {
-        Err(source) if Shortage::of(&source).is_some() => Err(Error::Read {
-            path: path.to_owned(),
-            source,
-        }),
-        other => Ok(other),
-    }
-}
-
-fn failed(kind: &str, id: &str) -> impl FnOnce(io::Error) -> Error {
-    let what = format!("{kind} {id:?}");
-    move |source| Error::Disk { what, source }
-}
-
-/// File name for an id: readable, and unique to the id.
-// Not `agent_types::percent`, which writes upper-case hex: stored files must keep their names.
-fn file_name(id: &str) -> String {
-    use std::fmt::Write as _;
-    let mut name = String::with_capacity(id.len() + 1);
-    for byte in id.bytes() {
-        match byte {
-            b'-' | b'_' => name.push(char::from(byte)),
-            byte if byte.is_ascii_alphanumeric() => name.push(char::from(byte)),
-            // Writing to a string cannot fail.
-            byte => drop(write!(name, "%{byte:02x}")),
+    /// Writes and deletes as much as it can, and returns the first error.
+    pub(super) fn store(&mut self, unstored: &Unstored) -> io::Result<()> {
+        let Unstored {
+            services,
+            checks,
+            results,
+        } = unstored;
+        let deleted = self.services.delete(services);
+        let written = self.write_definitions(services, checks);
+        if written.is_err() {
+            for (id, raw) in &checks.writes {
+                if maintenance::read(raw).is_some() {
+                    self.checks.leave_empty(id);
+                }
+            }
         }
+        let deleted = deleted
+            .and_then(|()| self.checks.delete(checks))
+            .and_then(|()| self.results.delete(results));
+        deleted.and(written).and(self.write_results(results))
     }
-    if name.len() > NAME_MAX {
-        // Two checksums of different texts, because a collision of both is practically impossible.
-        let (one, other) = (
-            crc32c::crc32c(id.as_bytes()),
-            crc32c::crc32c(name.as_bytes()),
-        );
-        name.truncate(NAME_MAX - 20);
-        name.push_str(&format!("~{one:08x}~{other:08x}"));
-    }
-    name
-}
 
-/// A maintenance check in the persisted form.
-pub(super) fn raw_maintenance(definition: &CheckDefinition) -> RawDefinition {
-    RawDefinition(json!({
-        "maintenance": definition.id,
-        "serviceid": definition.service_id,
-        "notes": definition.notes,
-        "token": definition.token.0,
-    }))
-}
-
-/// Reads a persisted check.
-pub(super) fn check(raw: &RawDefinition) -> Result<CheckDefinition, Error> {
-    let text = |key: &str| raw.0[key].as_str().unwrap_or_default();
-    match text("maintenance") {
-        "" => Ok(raw.to_check()?),
-        id => {
-            let definition = maintenance(id, text("serviceid"), text("notes"), text("token"));
-            debug_assert_eq!(definition.kind, Kind::Maintenance);
-            Ok(definition)
+    fn write_definitions(
+        &mut self,
+        services: &Changes<Arc<RawDefinition>>,
+        checks: &Changes<Arc<RawDefinition>>,
+    ) -> io::Result<()> {
+        let encode = |raw: &Arc<RawDefinition>| json!({"Version": VERSION, "Definition": raw.0});
+        let written = (self.checks.prepare(checks, encode))
+            .and_then(|()| self.services.prepare(services, encode))
+            .and_then(|()| self.checks.commit(checks))
+            .and_then(|()| self.services.commit(services));
+        if written.is_err() {
+            self.checks.discard(checks);
+            self.services.discard(services);
         }
+        written
+    }
+
+    /// The content of a result needs no `fsync`, because a damaged one counts as critical. The directory needs one after a
+    /// change of status, or a power loss would bring back the earlier status.
+    fn write_results(&mut self, results: &Changes<LastResult>) -> io::Result<()> {
+        let (now, unix_ms) = (Instant::now(), self.env.clock.unix_ms());
+        let (mut written, mut needs_sync) = (Ok(()), false);
+        for (id, result) in &results.writes {
+            let stored = self.results.files.get(id).and_then(Option::as_ref);
+            let stored = stored.map(|stored| stored.status);
+            let left = result.expires.map(|at| at.saturating_duration_since(now));
+            let file = ResultFile {
+                id: id.clone(),
+                status: result.status,
+                output: result.output.clone(),
+                expires_unix_ms: left.map_or(0, |left| unix_ms + left.as_millis() as u64),
+            };
+            needs_sync |= stored != Some(result.status);
+            let outcome = self.results.write_unsynced(id, result, &json!(file));
+            if outcome.is_err() && stored.is_none_or(|stored| stored < result.status) {
+                self.results.leave_empty(id);
+            }
+            written = written.and(outcome);
+        }
+        if needs_sync {
+            written = written.and(self.results.sync());
+        }
+        written
+    }
+}
+
+fn decode(file: DefinitionFile) -> Result<Arc<RawDefinition>, String> {
+    match file.version {
+        VERSION => Ok(Arc::new(RawDefinition::persisted(file.definition))),
+        other => Err(format!(
+            "format version {other}, but this binary supports up to {VERSION}"
+        )),
     }
 }

@@ -1,15 +1,19 @@
-//! Registration of services through the API, each with its sidecar.
-
-use std::collections::BTreeSet;
+//! The changes that the API makes to the table.
+//!
+//! A registration is stored first, and fails if the disk does. Every other change may be bad news, so it takes effect
+//! at once, and is stored as soon as the disk allows.
 
 use tokio::time::Instant;
 
-use super::persistence::Persistence;
-use super::{Error, Local, Source};
-use crate::service_definition::{RawDefinition, ServiceDefinition, Sidecar, choose_port};
+use super::definitions::Definitions;
+use super::sync::Row;
+use super::table::{NoHeartbeat, Table};
+use super::{Error, Local, maintenance};
+use crate::service_definition::{Kind, RawDefinition};
+use agent_state::CheckStatus;
 
 impl Local {
-    /// Registers a service from the API, and the sidecar that its definition requests.
+    /// Registers a service, and the sidecar that its definition requests.
     ///
     /// # Errors
     /// See [`Error`]; nothing changes then.
@@ -18,68 +22,51 @@ impl Local {
         raw: &RawDefinition,
         replace_checks: bool,
     ) -> Result<(), Error> {
-        let (raw, sidecar) = raw.split()?;
-        let definition = raw.to_service()?;
-        self.allow_scripts(&definition.checks, Source::Api)?;
-        let registering = self.inner.registering.lock().await;
-        let mut all = vec![(raw, definition)];
-        if let Some(sidecar) = sidecar {
-            let own_port = BTreeSet::from([all[0].1.service.port]);
-            let raw = self.assign_port(sidecar, &own_port)?;
-            let definition = raw.to_service()?;
-            self.allow_scripts(&definition.checks, Source::Api)?;
-            all.push((raw, definition));
+        self.register(|all, table| all.add_service(raw, table), replace_checks)
+            .await
+    }
+
+    /// Registers a check.
+    ///
+    /// # Errors
+    /// See [`Error`]; nothing changes then.
+    pub async fn register_check(&self, raw: &RawDefinition) -> Result<(), Error> {
+        self.register(|all, _| all.add_check(raw), false).await
+    }
+
+    async fn register(
+        &self,
+        add: impl FnOnce(&mut Definitions, &Table) -> Result<(), Error>,
+        replace_checks: bool,
+    ) -> Result<(), Error> {
+        // Also keeps two registrations from choosing the same port.
+        let mut persistence = self.inner.persistence.clone().lock_owned().await;
+        let mut all = Definitions::default();
+        add(&mut all, &self.table())?;
+        if all.runs_programs() && !self.inner.settings.scripts_from_api {
+            return Err(Error::NoScripts);
         }
-        for (raw, definition) in all {
-            let id = definition.service.id.clone();
-            self.persist(
-                move |persistence, raw: RawDefinition| persistence.save_service(&id, &raw),
-                raw,
-            )
-            .await?;
-            let removed = self.store_service(&definition, replace_checks);
-            self.delete_persisted_checks(&removed).await?;
-        }
-        drop(registering);
+        all.require_services(|id| self.table().services.contains_key(id))?;
+        let rows = all.services.keys().cloned().map(Row::Service);
+        let rows: Vec<Row> = rows
+            .chain(all.checks.keys().cloned().map(Row::Check))
+            .collect();
+        // One piece of work, so that disk and table agree also if the client hangs up.
+        self.on_disk_thread(move |local| {
+            let stored = persistence
+                .as_mut()
+                .map_or(Ok(()), |files| files.store_ahead(&all));
+            if stored.is_ok() {
+                local.sync().retry(|row| rows.contains(row));
+                local.update(|table, now| table.put(all, replace_checks, now));
+            }
+            local.store_blocking(&mut persistence);
+            let what = rows.first().map(Row::to_string).unwrap_or_default();
+            stored.map_err(|source| Error::Disk { what, source })
+        })
+        .await?;
         self.wait_for_catalog().await;
         Ok(())
-    }
-
-    fn store_service(&self, definition: &ServiceDefinition, replace: bool) -> Vec<String> {
-        warn_about_name(definition);
-        let now = Instant::now();
-        let removed = self
-            .table()
-            .put_service(definition, Source::Api, replace, now);
-        let checks = definition.checks.iter().map(|check| check.id.clone());
-        self.restart(checks.chain(removed.iter().cloned()));
-        self.changed();
-        removed
-    }
-
-    /// Assigns a port to a sidecar: its previous one, or one that no local service uses and that is not in `reserved`.
-    pub(super) fn assign_port(
-        &self,
-        sidecar: Sidecar,
-        reserved: &BTreeSet<u16>,
-    ) -> Result<RawDefinition, Error> {
-        if !sidecar.needs_port() {
-            return Ok(sidecar.with_port(0));
-        }
-        let table = self.table();
-        let known = table.services.get(&sidecar.id());
-        let known = known.filter(|own| own.sidecar && own.row.port != 0);
-        let port = match known {
-            Some(own) => own.row.port,
-            None => {
-                let used: BTreeSet<u16> = table.services.values().map(|own| own.row.port).collect();
-                let range = self.inner.settings.sidecar_ports;
-                choose_port(range, |port| {
-                    used.contains(&port) || reserved.contains(&port)
-                })?
-            }
-        };
-        Ok(sidecar.with_port(port))
     }
 
     /// Removes a service with its checks, and its sidecar if it was registered with it.
@@ -87,44 +74,94 @@ impl Local {
     /// # Errors
     /// When the service does not exist.
     pub async fn deregister_service(&self, id: &str) -> Result<(), Error> {
-        self.remove_service(id).await?;
-        self.wait_for_catalog().await;
+        if !self.update(|table, now| table.drop_service(id, now)) {
+            return Err(Error::UnknownService(id.to_owned()));
+        }
+        self.settle().await;
         Ok(())
     }
 
-    /// Like [`Local::deregister_service`], without waiting for the catalog.
-    pub(super) async fn remove_service(&self, id: &str) -> Result<(), Error> {
-        let _one = self.inner.registering.lock().await;
-        let ids = self.table().with_sidecar(id);
-        if ids.is_empty() {
-            return Err(Error::UnknownService(id.to_owned()));
+    /// Removes a check.
+    ///
+    /// # Errors
+    /// When it does not exist.
+    pub async fn deregister_check(&self, id: &str) -> Result<(), Error> {
+        if !self.update(|table, now| table.drop_check(id, now)) {
+            return Err(Error::UnknownCheck(id.to_owned()));
         }
-        let now = Instant::now();
-        let mut checks = Vec::new();
-        for id in &ids {
-            checks.extend(self.table().drop_service(id, now).unwrap_or_default());
-        }
-        self.restart(checks.iter().cloned());
-        self.changed();
-        let delete = |persistence: &Persistence, (ids, checks): (Vec<String>, Vec<String>)| {
-            ids.iter()
-                .try_for_each(|id| persistence.delete_service(id))?;
-            checks
-                .iter()
-                .try_for_each(|id| persistence.delete_check(id))
-        };
-        self.persist(delete, (ids, checks)).await
+        self.settle().await;
+        Ok(())
     }
-}
 
-/// Warns about a name that DNS cannot find.
-pub(super) fn warn_about_name(definition: &ServiceDefinition) {
-    let name = &definition.service.service;
-    let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-    if name.len() > 63 || !name.chars().all(valid) {
-        tracing::warn!(
-            target: "agent",
-            "Service name will not be discoverable via DNS. Valid names have up to 63 alpha-numerics, dashes and underscores: service={name}"
-        );
+    /// Sets the status of a TTL check.
+    ///
+    /// # Errors
+    /// When the check does not exist or has no TTL.
+    pub async fn heartbeat(
+        &self,
+        id: &str,
+        status: CheckStatus,
+        output: &str,
+    ) -> Result<(), Error> {
+        let (now, random) = (Instant::now(), self.inner.env.random.next_u64());
+        let has_changed = self.table().heartbeat(id, status, output, now, random);
+        let has_changed = has_changed.map_err(|error| match error {
+            NoHeartbeat::NoCheck => Error::UnknownCheck(id.to_owned()),
+            NoHeartbeat::NoTtl => Error::NoTtl(id.to_owned()),
+        })?;
+        if has_changed {
+            self.changed();
+        }
+        if let Some(check) = self.check(id)
+            && let Kind::Ttl(ttl) = check.definition.kind
+        {
+            // Without a leader or a working disk, a client that waits longer would be late with its next report.
+            if has_changed && !check.defers_output() {
+                let _ = tokio::time::timeout(ttl / 4, self.wait_for_catalog()).await;
+            }
+            let _ = tokio::time::timeout(ttl / 4, self.store()).await;
+        }
+        Ok(())
+    }
+
+    /// Enables maintenance mode of the node or a service with a reason, or disables it. The check of the node is
+    /// synced with `token`, and that of a service with the token of the service.
+    ///
+    /// # Errors
+    /// When the service does not exist.
+    pub async fn set_maintenance(
+        &self,
+        service: Option<&str>,
+        reason: Option<&str>,
+        token: &str,
+    ) -> Result<(), Error> {
+        let (service, token) = service.map_or(("", token), |service| (service, ""));
+        let id = maintenance::id(service);
+        let has_changed = self.update(|table, now| {
+            if !table.has_owner(service) {
+                return Err(Error::UnknownService(service.to_owned()));
+            }
+            let Some(reason) = reason else {
+                return Ok(table.drop_check(&id, now));
+            };
+            let known = table.checks.get(&id);
+            if known.is_some_and(|known| known.definition.kind == Kind::Maintenance) {
+                return Ok(false);
+            }
+            let mut all = Definitions::default();
+            all.add_check(&maintenance::definition(service, reason, token))?;
+            table.put(all, false, now);
+            Ok(true)
+        })?;
+        if has_changed {
+            self.settle().await;
+        }
+        Ok(())
+    }
+
+    /// Waits until disk and catalog have had their chance to follow the table.
+    async fn settle(&self) {
+        self.store().await;
+        self.wait_for_catalog().await;
     }
 }

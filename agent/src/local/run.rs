@@ -1,26 +1,21 @@
 //! Runs the checks, each in its own task, and handles timeouts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::table::{is_local_alias, missing, worst};
-use super::{Local, Servers, probe};
+use super::definitions::Source;
+use super::join::outer_join;
+use super::table::{Table, is_local_alias};
+use super::{Local, LocalCheck, alias, lock, probe};
 use crate::connection_limit::LimitWarning;
-use crate::rpc::{ReadOptions, Reply};
 use crate::service_definition::{CheckDefinition, Kind};
 use agent_env::{DescriptorPermit, DescriptorUse, Env};
-use agent_state::{Answer, CheckStatus, Query};
-
-/// Maximum duration of a blocking query for an alias of another node.
-const ALIAS_WAIT: Duration = Duration::from_secs(60);
-
-/// Pause after a failed query for an alias.
-const ALIAS_RETRY: Duration = Duration::from_secs(5);
-
-/// Pause after an error at a deregistration, which prevents a busy loop. All timers wait for it.
-const DEREGISTER_PAUSE: Duration = Duration::from_secs(1);
+use agent_state::CheckStatus;
 
 /// Interval at which a check looks for free descriptors.
 const DESCRIPTOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,63 +23,130 @@ const DESCRIPTOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Descriptors of a check that runs a program: two pipes and the process.
 const PROGRAM_DESCRIPTORS: u32 = 3;
 
-/// How long the start of the agent waits for the checks of the mesh's services.
+/// How long the start of the agent waits for the first results of checks.
 const START_PROBE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum sleep if no deadline is pending.
 const NEVER: Duration = Duration::from_secs(3600);
 
-/// Whether a check needs its own task. The status of others is reported, or derived from checks of this agent.
-pub(super) fn needs_task(definition: &CheckDefinition, own: &str) -> bool {
-    match &definition.kind {
-        Kind::Ttl(_) | Kind::Maintenance => false,
-        Kind::Alias { .. } => !is_local_alias(definition, own),
-        _ => true,
+/// The task of a check, which ends when this is dropped.
+pub(super) struct Runner {
+    definition: Arc<CheckDefinition>,
+    _task: AbortOnDropHandle<()>,
+}
+
+/// Makes a check run at once, and is dropped after that run.
+type FirstRun = mpsc::Sender<()>;
+
+impl Local {
+    /// Starts and stops tasks, so that they match the table. The task of an unchanged check goes on.
+    pub(super) fn reconcile_runners(
+        &self,
+        first_run: impl Fn(&Table, &LocalCheck) -> Option<FirstRun>,
+    ) {
+        let mut runners = lock(&self.inner.runners);
+        if self.inner.stop.is_cancelled() {
+            return;
+        }
+        let (table, mut changes) = (self.table(), Vec::new());
+        for (id, own, runner) in outer_join(&table.checks, &runners) {
+            match (own.filter(|own| self.needs_task(own)), runner) {
+                (None, None) => {}
+                (Some(own), Some(runner)) if Arc::ptr_eq(&own.definition, &runner.definition) => {}
+                (own, _) => changes.push((
+                    id.clone(),
+                    own.map(|own| (own.definition.clone(), first_run(&table, own))),
+                )),
+            }
+        }
+        drop(table);
+        for (id, new) in changes {
+            runners.remove(&id);
+            if let Some((definition, first_run)) = new {
+                let task = check(self.clone(), definition.clone(), first_run);
+                let _task = AbortOnDropHandle::new(self.inner.env.threads.spawn_timer(task));
+                runners.insert(id, Runner { definition, _task });
+            }
+        }
     }
+
+    /// False for a script that was registered before scripts from the API were disabled.
+    pub(super) fn may_run(&self, own: &LocalCheck) -> bool {
+        !own.definition.runs_program()
+            || own.source == Source::File
+            || self.inner.settings.scripts_from_api
+    }
+
+    /// Whether a check needs its own task. The status of others is reported, or derived from checks of this agent.
+    fn needs_task(&self, own: &LocalCheck) -> bool {
+        match &own.definition.kind {
+            Kind::Ttl(_) | Kind::Maintenance => false,
+            Kind::Alias { .. } => !is_local_alias(&own.definition, &self.inner.settings.node.node),
+            _ => self.may_run(own),
+        }
+    }
+
+    /// Records the result of a run, unless the check was replaced meanwhile.
+    pub(super) fn report(&self, check: &Arc<CheckDefinition>, status: CheckStatus, output: &str) {
+        let (now, random) = (Instant::now(), self.inner.env.random.next_u64());
+        let mut table = self.table();
+        let own = table.checks.get(&check.id);
+        let is_current = own.is_some_and(|own| Arc::ptr_eq(&own.definition, check));
+        if is_current && table.report(&check.id, status, output, now, random) {
+            drop(table);
+            self.changed();
+        }
+    }
+}
+
+/// Starts the checks after a start of the agent. Those that were healthy, and the network checks of the mesh, run before
+/// the first sync. Otherwise each restart would take their instances out of service for up to an interval.
+pub(super) async fn start_checks(local: &Local, were_healthy: &BTreeSet<String>) {
+    let (first_run, mut running) = mpsc::channel(1);
+    local.reconcile_runners(move |table, own| {
+        let CheckDefinition {
+            id,
+            service_id,
+            kind,
+            ..
+        } = &*own.definition;
+        let service = table.services.get(service_id);
+        let is_in_mesh = service.is_some_and(|own| agent_xds::identity(&own.row).is_some())
+            || table.with_sidecar(service_id).len() > 1;
+        let is_network = matches!(
+            kind,
+            Kind::Http(_) | Kind::Tcp { .. } | Kind::Grpc { .. } | Kind::H2ping { .. }
+        );
+        let is_early = were_healthy.contains(id)
+            || (is_in_mesh && is_network && own.row.status == CheckStatus::Critical);
+        is_early.then(|| first_run.clone())
+    });
+    // A slow check has its initial status until it ends.
+    let _ = tokio::time::timeout(START_PROBE_TIME_MAX, running.recv()).await;
 }
 
 /// Runs a check periodically until its task is dropped.
-pub(super) async fn check(local: Local, definition: Arc<CheckDefinition>) {
+async fn check(local: Local, definition: Arc<CheckDefinition>, first_run: Option<FirstRun>) {
     if let Kind::Alias { node, service } = &definition.kind {
-        return alias(&local, &definition.id, node, service).await;
+        // The servers cannot be reached before the agent has started.
+        drop(first_run);
+        return alias::follow(&local, &definition, node, service).await;
+    }
+    if let Some(_running) = first_run {
+        let (status, output) = probe_once(&local, &definition).await;
+        // A service that is starting, too, does not begin its time until deregistration by that.
+        let before = local.check(&definition.id).map(|own| own.row.status);
+        if status != CheckStatus::Critical || before != Some(status) {
+            local.report(&definition, status, &output);
+        }
     }
     // Random delay, so that checks that are defined together do not run together.
-    let random = local.inner.env.random.clone();
-    let interval = u64::try_from(definition.interval.as_micros()).unwrap_or(u64::MAX);
-    tokio::time::sleep(Duration::from_micros(random.below(interval))).await;
+    tokio::time::sleep(local.inner.env.random.time_below(definition.interval)).await;
     loop {
         let (status, output) = probe_once(&local, &definition).await;
-        local.report(&definition.id, status, &output);
+        local.report(&definition, status, &output);
         tokio::time::sleep(definition.interval).await;
     }
-}
-
-/// Runs the critical network checks of proxies and of services with a sidecar once, before the first sync. Otherwise
-/// each restart of the agent would take them out of the mesh for up to an interval.
-pub(super) async fn probe_mesh_services(local: &Local) {
-    let is_in_mesh = |id: &str| {
-        let is_proxy = local
-            .service(id)
-            .is_some_and(|own| agent_xds::identity(&own.row).is_some());
-        is_proxy || local.table().with_sidecar(id).len() > 1
-    };
-    let checks = local.checks().into_values().filter(|check| {
-        let kind = &check.definition.kind;
-        matches!(
-            kind,
-            Kind::Http(_) | Kind::Tcp { .. } | Kind::Grpc { .. } | Kind::H2ping { .. }
-        ) && check.row.status == CheckStatus::Critical
-            && is_in_mesh(&check.definition.service_id)
-    });
-    let probes = checks.map(|check| async move {
-        let (status, output) = probe_once(local, &check.definition).await;
-        if status != CheckStatus::Critical {
-            local.report(&check.definition.id, status, &output);
-        }
-    });
-    let all = futures::future::join_all(probes.collect::<Vec<_>>());
-    // A slow check stays critical until its first regular run.
-    drop(tokio::time::timeout(START_PROBE_TIME_MAX, all).await);
 }
 
 async fn probe_once(local: &Local, definition: &Arc<CheckDefinition>) -> (CheckStatus, String) {
@@ -113,65 +175,6 @@ async fn wait_for_descriptors(env: &Env, kind: &Kind) -> DescriptorPermit {
     }
 }
 
-/// Follows the checks of another node, or of a service on it.
-async fn alias(local: &Local, id: &str, node: &str, service: &str) {
-    let Some(servers) = local.wait_for_servers().await else {
-        return;
-    };
-    let mut index = 0;
-    loop {
-        let query = Query::NodeChecks {
-            node: node.to_owned(),
-        };
-        let options = ReadOptions {
-            min_index: index,
-            wait: ALIAS_WAIT,
-            ..ReadOptions::default()
-        };
-        match servers.read(query, options).await {
-            Ok(reply) => {
-                index = reply.index;
-                let Answer::Checks(checks) = &reply.answer else {
-                    return;
-                };
-                let relevant = checks
-                    .iter()
-                    .filter(|c| c.service_id == service || c.service_id.is_empty());
-                let (status, output) = worst(relevant.map(|check| &**check));
-                let has_checks = checks.iter().any(|c| c.service_id == service);
-                let exists = has_checks || exists(&*servers, node, service).await;
-                let (status, output) = match exists {
-                    true => (status, output),
-                    false => missing(service, node),
-                };
-                local.report(id, status, &output);
-            }
-            Err(error) => {
-                let output = format!("Failed to read the aliased checks: {error}");
-                local.report(id, CheckStatus::Critical, &output);
-                tokio::time::sleep(ALIAS_RETRY).await;
-            }
-        }
-    }
-}
-
-/// Whether a service is in the catalog. If that cannot be seen, it counts as there.
-async fn exists(servers: &dyn Servers, node: &str, service: &str) -> bool {
-    if service.is_empty() {
-        return true;
-    }
-    let node = node.to_owned();
-    let query = Query::NodeServices { node };
-    match servers.read(query, ReadOptions::default()).await {
-        Ok(Reply {
-            answer: Answer::NodeServices(found),
-            filtered: false,
-            ..
-        }) => found.is_some_and(|found| found.services.iter().any(|row| row.id == service)),
-        _ => true,
-    }
-}
-
 /// Expires TTLs, schedules delayed outputs, and deregisters services that are critical for too long, until the agent
 /// stops.
 pub(super) async fn run_timers(local: Local) {
@@ -187,14 +190,8 @@ pub(super) async fn run_timers(local: Local) {
         let service_to_deregister = local.table().service_to_deregister(now);
         if let Some(id) = service_to_deregister {
             tracing::info!(target: "agent", "deregistering service, it has been critical for too long: service={id}");
-            if let Err(error) = local.remove_service(&id).await {
-                // It is gone from the catalog, but its file may bring it back at the next start.
-                tracing::warn!(target: "agent", "failed to delete the files of a critical service: service={id} error={error}");
-                tokio::select! {
-                    () = stop.cancelled() => {}
-                    () = tokio::time::sleep(DEREGISTER_PAUSE) => {}
-                }
-            }
+            local.update(|table, now| table.drop_service(&id, now));
+            tokio::task::yield_now().await;
             continue;
         }
         let next = local.table().next_deadline();

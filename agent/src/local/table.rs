@@ -1,38 +1,39 @@
-//! The agent's services and checks with their state, which the catalog follows. Pure: callers pass the time.
+//! What the agent was told: its node, services and checks, with their results. Disk and catalog follow it. Pure: callers
+//! pass the time.
 
+mod aliases;
+mod catalog_values;
 mod exposed;
 mod results;
-mod sync;
 #[cfg(test)]
 mod tests;
 
-pub(super) use results::{NoHeartbeat, is_local_alias, missing, worst};
-pub use sync::CatalogToken;
+pub(super) use aliases::{is_local_alias, missing, worst};
+pub(super) use results::{LastResult, NoHeartbeat};
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::definitions::{Definitions, Source};
 use crate::service_definition::{CheckDefinition, Kind, ServiceDefinition, sidecar_id};
-use agent_state::{CONSUL_VIRTUAL, Check, Service, ServiceAddress};
+use agent_state::{Check, Node, Service};
 use agent_types::Secret;
 use exposed::{ExposeConfig, Exposure};
 
-/// Id of the check that represents the node's maintenance mode.
-pub const NODE_MAINTENANCE: &str = "_node_maintenance";
-/// Prefix of the ids of checks that represent a service's maintenance mode; the service's id follows.
-pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
-
-/// The origin of a definition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
-    /// The API: persisted in the data folder.
-    Api,
-    /// A configuration file: loaded at each start and reload.
-    File,
+/// The token for a request to the catalog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CatalogToken {
+    /// The agent's own token.
+    Agent,
+    /// The token for services and checks from configuration files.
+    Files,
+    /// The agent's default token.
+    Default,
+    /// The token from the service's or check's definition.
+    Explicit(Secret),
 }
 
 /// A service that is registered on this agent.
@@ -41,18 +42,14 @@ pub struct LocalService {
     /// The service as it is written to the catalog; indexes are 0.
     pub row: Arc<Service>,
     /// The origin of its definition.
-    pub source: Source,
+    pub(super) source: Source,
     /// Whether it is a sidecar that is deregistered with its service.
     pub(super) sidecar: bool,
     /// The tags in its definition. Those of `row` may come from the catalog, see `enable_tag_override`.
-    defined_tags: Arc<[String]>,
-    /// Whether the definition's tags are new and not in the catalog yet, so that they replace those in the catalog.
-    has_new_tags: bool,
-    /// The token from its definition; may be empty.
-    pub(super) token: Secret,
+    pub(super) defined_tags: Arc<[String]>,
+    pub(super) token: CatalogToken,
     /// For the proxy of a service instance, whether it exposes that instance's checks.
     expose: Option<ExposeConfig>,
-    pub(super) in_sync: bool,
 }
 
 /// A check that is registered on this agent.
@@ -63,8 +60,9 @@ pub struct LocalCheck {
     /// Its definition.
     pub definition: Arc<CheckDefinition>,
     /// The origin of its definition.
-    pub source: Source,
-    pub(super) in_sync: bool,
+    pub(super) source: Source,
+    /// `None` if it uses the token of its service.
+    pub(super) token: Option<CatalogToken>,
     exposure: Exposure,
     /// When a changed output is written at the latest.
     output_due: Option<Instant>,
@@ -79,8 +77,6 @@ pub struct LocalCheck {
 /// Settings of the table.
 #[derive(Debug, Clone)]
 pub(super) struct TableSettings {
-    /// Name of this node.
-    pub(super) node: String,
     /// Maximum length of an output, in bytes.
     pub(super) output_max: usize,
     /// Whether outputs are discarded.
@@ -89,6 +85,8 @@ pub(super) struct TableSettings {
     pub(super) update_interval: Duration,
     /// Whether writes to the catalog need a token.
     pub(super) acl_enabled: bool,
+    /// First and last port for sidecars.
+    pub(super) sidecar_ports: Option<(u16, u16)>,
     /// First and last port for exposed checks.
     pub(super) expose_ports: Option<(u16, u16)>,
 }
@@ -97,196 +95,75 @@ pub(super) struct TableSettings {
 #[derive(Debug)]
 pub(super) struct Table {
     pub(super) settings: TableSettings,
+    pub(super) node: Arc<Node>,
     pub(super) services: BTreeMap<String, LocalService>,
     pub(super) checks: BTreeMap<String, LocalCheck>,
-    /// Ids that may still be in the catalog, with the token for their deregistration.
-    pub(super) removed_services: BTreeMap<String, CatalogToken>,
-    pub(super) removed_checks: BTreeMap<String, CatalogToken>,
-    /// Whether the node's entry in the catalog is up to date.
-    pub(super) node_in_sync: bool,
-    /// Whether the next write must follow a comparison: a changed service keeps tags that are set in the catalog,
-    /// denied writes may succeed with other tokens, and with ACLs an id that changes hands is removed first.
-    pub(super) compare_first: bool,
+    /// The IDs of the checks by service ID, which is empty for the node.
+    check_ids: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Table {
-    pub(super) fn new(settings: TableSettings) -> Self {
+    pub(super) fn new(settings: TableSettings, node: Node) -> Self {
         Self {
             settings,
+            node: Arc::new(node),
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
-            removed_services: BTreeMap::new(),
-            removed_checks: BTreeMap::new(),
-            node_in_sync: false,
-            compare_first: false,
+            check_ids: BTreeMap::new(),
         }
     }
 
-    /// Adds or replaces a service with its checks, and returns the ids of removed checks. Existing checks that the
-    /// definition does not contain stay, unless `replace` is set.
-    pub(super) fn put_service(
-        &mut self,
-        definition: &ServiceDefinition,
-        source: Source,
-        replace: bool,
-        now: Instant,
-    ) -> Vec<String> {
-        let row = &self.with_catalog_values(&definition.service);
-        let old = self.services.get(&row.id);
-        // With another token, a write that was denied may succeed.
-        let has_new_token = old.is_some_and(|old| old.token != definition.token);
-        let in_sync = !has_new_token && old.is_some_and(|old| old.in_sync && *old.row == *row);
-        // Checks without a token of their own use that of their service.
-        if has_new_token {
-            let checks = self.checks.values_mut();
-            checks.for_each(|check| check.in_sync &= check.row.service_id != row.id);
-        }
-        let tags = &definition.service.tags;
-        let are_new = |old: &LocalService| old.has_new_tags || old.defined_tags != *tags;
-        let has_new_tags = !in_sync && old.is_some_and(are_new);
-        self.compare_first |= old.is_some() && row.enable_tag_override && !in_sync;
-        let is_renamed = old.is_some_and(|old| old.row.service != row.service);
-        let was_removed = self.removed_services.remove(&row.id).is_some();
-        self.compare_first |= self.settings.acl_enabled && (is_renamed || was_removed);
-        let own = LocalService {
-            row: Arc::new(row.clone()),
-            source,
-            sidecar: definition.sidecar,
-            defined_tags: tags.clone(),
-            has_new_tags,
-            token: definition.token.clone(),
-            expose: ExposeConfig::of(row, old.and_then(|old| old.expose.as_ref())),
-            in_sync,
-        };
-        self.services.insert(row.id.clone(), own);
-        let mut removed = Vec::new();
-        if replace {
-            let maintenance = format!("{SERVICE_MAINTENANCE}{}", row.id);
-            let named =
-                |id: &str| id == maintenance || definition.checks.iter().any(|c| c.id == id);
-            removed = self.ids_of_checks(&row.id);
-            removed.retain(|id| !named(id));
-            for id in &removed {
-                self.drop_check(id, now);
+    /// Adds or replaces services and checks. Other checks of these services stay, unless `replace_checks` is set.
+    pub(super) fn put(&mut self, definitions: Definitions, replace_checks: bool, now: Instant) {
+        for (id, (definition, source)) in definitions.services {
+            self.insert_service(&definition, source);
+            let others = self.checks_of(&id).map(|check| check.definition.clone());
+            for check in others.filter(|_| replace_checks).collect::<Vec<_>>() {
+                if check.kind != Kind::Maintenance && !definitions.checks.contains_key(&check.id) {
+                    self.remove_check(&check.id);
+                }
             }
         }
-        for check in &definition.checks {
-            self.put_check(Arc::new(check.clone()), source, now);
+        for (definition, source) in definitions.checks.into_values() {
+            self.insert_check(definition, source, now);
         }
-        self.copy_to_checks(row);
-        self.refresh_aliases(now);
-        self.refresh_exposed_checks();
-        removed
+        self.refresh(now);
     }
 
-    /// Copies a service's name and tags to its checks, which show them in the catalog.
-    fn copy_to_checks(&mut self, service: &Service) {
-        for check in self.checks.values_mut() {
-            let is_current =
-                check.row.service_name == service.service && check.row.service_tags == service.tags;
-            if check.row.service_id != service.id || is_current {
-                continue;
-            }
-            let row = Arc::make_mut(&mut check.row);
-            row.service_name.clone_from(&service.service);
-            row.service_tags.clone_from(&service.tags);
-            // The catalog copies them only when a check is written.
-            check.in_sync = false;
+    /// Replaces all definitions from files. A check with an unchanged definition is left alone.
+    pub(super) fn replace_files(&mut self, mut files: Definitions, now: Instant) {
+        let services = self.services.iter();
+        let services = services
+            .filter(|(id, own)| own.source == Source::File && !files.services.contains_key(*id));
+        let services: Vec<String> = services.map(|(id, _)| id.clone()).collect();
+        let checks = self.checks.iter();
+        let checks = checks
+            .filter(|(id, own)| own.source == Source::File && !files.checks.contains_key(*id));
+        let checks: Vec<String> = checks.map(|(id, _)| id.clone()).collect();
+        services.iter().for_each(|id| self.remove_service(id));
+        for id in &checks {
+            self.remove_check(id);
         }
-    }
-
-    /// Adds what the catalog decides: the virtual address that the servers have assigned, and with
-    /// `enable_tag_override` the tags that others have set. New tags in the definition replace these.
-    fn with_catalog_values(&self, row: &Service) -> Service {
-        let mut row = row.clone();
-        add_addresses_by_family(&mut row);
-        let Some(old) = self.services.get(&row.id) else {
-            return row;
-        };
-        let keeps_tags = row.enable_tag_override && old.row.enable_tag_override;
-        if keeps_tags && old.defined_tags == row.tags {
-            row.tags.clone_from(&old.row.tags);
-        }
-        if row.mesh_target().is_some()
-            && old.row.mesh == row.mesh
-            && let Some(known) = old.row.tagged_addresses.get(CONSUL_VIRTUAL)
-        {
-            let (address, port) = (known.address.clone(), row.port);
-            let known = ServiceAddress { address, port };
-            row.tagged_addresses
-                .insert(CONSUL_VIRTUAL.to_owned(), known);
-        }
-        row
-    }
-
-    /// Adds or replaces a check. The caller ensures that its service is registered. A replaced check keeps its status
-    /// and output until the next result: registering a healthy service again must not make it critical.
-    pub(super) fn put_check(
-        &mut self,
-        definition: Arc<CheckDefinition>,
-        source: Source,
-        now: Instant,
-    ) {
-        let mut row = definition.row(&self.settings.node);
-        if let Some(service) = self.services.get(&definition.service_id) {
-            row.service_name = service.row.service.clone();
-            row.service_tags = service.row.tags.clone();
-        }
-        if definition.kind == Kind::Maintenance {
-            row.output.clear();
-        }
-        let expires = match definition.kind {
-            Kind::Ttl(ttl) => Some(now + ttl),
-            _ => None,
-        };
-        let id = definition.id.clone();
-        let old = self.checks.get(&id);
-        if let Some(old) = old {
-            (row.status, row.output) = (old.row.status, old.row.output.clone());
-            row.exposed_port = old.row.exposed_port;
-        }
-        let in_sync = old.is_some_and(|old| {
-            old.in_sync && *old.row == row && old.definition.token == definition.token
+        files.checks.retain(|id, (definition, _)| {
+            let own = self.checks.get(id);
+            !own.is_some_and(|own| own.source == Source::File && *own.definition == *definition)
         });
-        let output_due = old.and_then(|old| old.output_due).filter(|_| in_sync);
-        // The first result counts at once, as in Consul.
-        let (successes, failures) = (
-            definition.success_before_passing,
-            definition.failures_before_critical,
-        );
-        let has_moved = old.is_some_and(|old| old.row.service_id != row.service_id);
-        let was_removed = self.removed_checks.remove(&id).is_some();
-        self.compare_first |= self.settings.acl_enabled && (has_moved || was_removed);
-        let own = LocalCheck {
-            row: Arc::new(row),
-            definition,
-            source,
-            in_sync,
-            exposure: old.map(|old| old.exposure.clone()).unwrap_or_default(),
-            output_due,
-            expires,
-            critical_since: None,
-            successes,
-            failures,
-        };
-        self.checks.insert(id, own);
-        self.refresh_aliases(now);
-        self.refresh_exposed_checks();
+        self.put(files, false, now);
     }
 
-    /// Removes a service with its checks, and returns the ids of the checks. `None` if the service does not exist.
-    pub(super) fn drop_service(&mut self, id: &str, now: Instant) -> Option<Vec<String>> {
-        let removed = self.services.remove(id)?;
-        let token = self.token_of_service(&removed);
-        let checks = self.ids_of_checks(id);
-        for check in &checks {
-            self.checks.remove(check);
-        }
-        // The catalog removes a service's checks with it.
-        self.removed_services.insert(id.to_owned(), token);
-        self.refresh_aliases(now);
-        self.refresh_exposed_checks();
-        Some(checks)
+    /// Removes a service with its checks, and the sidecar that was registered with it; false if it does not exist.
+    pub(super) fn drop_service(&mut self, id: &str, now: Instant) -> bool {
+        let ids = self.with_sidecar(id);
+        ids.iter().for_each(|id| self.remove_service(id));
+        self.refresh(now);
+        !ids.is_empty()
+    }
+
+    /// Removes a check; false if it does not exist.
+    pub(super) fn drop_check(&mut self, id: &str, now: Instant) -> bool {
+        let existed = self.remove_check(id).is_some();
+        self.refresh(now);
+        existed
     }
 
     /// Ids of the service and of the sidecar that was registered with it, if any. Empty if the service does not exist.
@@ -303,97 +180,160 @@ impl Table {
         ids
     }
 
-    /// Removes a check; false if it does not exist.
-    pub(super) fn drop_check(&mut self, id: &str, now: Instant) -> bool {
-        let Some(removed) = self.checks.remove(id) else {
-            return false;
+    /// Whether a check can have this service ID: that of a registered service, or the empty one of the node.
+    pub(super) fn has_owner(&self, service: &str) -> bool {
+        service.is_empty() || self.services.contains_key(service)
+    }
+
+    /// The checks of a service, or of the node for the empty ID.
+    pub(super) fn checks_of(&self, service: &str) -> impl Iterator<Item = &LocalCheck> + use<'_> {
+        let ids = self.check_ids.get(service).into_iter().flatten();
+        ids.filter_map(|id| self.checks.get(id))
+    }
+
+    /// The checks that determine a service's health, by ID: its own and the node's.
+    pub(super) fn checks_for(&self, service: &str) -> Vec<Arc<Check>> {
+        let checks = self.checks_of(service).chain(self.checks_of(""));
+        let mut rows: Vec<_> = checks.map(|check| check.row.clone()).collect();
+        rows.sort_by(|one, other| one.check_id.cmp(&other.check_id));
+        rows
+    }
+
+    /// The token of a check: its own, otherwise its service's.
+    pub(super) fn token_of_check(&self, id: &str) -> Option<&CatalogToken> {
+        let own = self.checks.get(id)?;
+        let service = self.services.get(&own.row.service_id);
+        own.token.as_ref().or(service.map(|service| &service.token))
+    }
+
+    fn insert_service(&mut self, definition: &ServiceDefinition, source: Source) {
+        let row = self.with_catalog_values(&definition.service);
+        let old = self.services.get(&row.id);
+        if old.is_none_or(|old| old.row.service != row.service) {
+            warn_about_name(&row.service);
+        }
+        let own = LocalService {
+            expose: ExposeConfig::of(&row, old.and_then(|old| old.expose.as_ref())),
+            row: reuse(old.map(|old| &old.row), row),
+            sidecar: definition.sidecar,
+            defined_tags: definition.service.tags.clone(),
+            token: self.token_for(&definition.token, &source),
+            source,
         };
-        let token = self.token_of_check(&removed);
-        self.removed_checks.insert(id.to_owned(), token);
+        self.copy_to_checks(&own.row);
+        self.services.insert(own.row.id.clone(), own);
+    }
+
+    /// A replaced check keeps its status and output until the next result: registering a healthy service again must not
+    /// make it critical.
+    fn insert_check(&mut self, definition: CheckDefinition, source: Source, now: Instant) {
+        let (id, service) = (definition.id.clone(), definition.service_id.clone());
+        if !self.has_owner(&service) {
+            tracing::warn!(target: "agent", "dropping a check whose service is no longer registered: check={id} service={service}");
+            return;
+        }
+        let mut row = definition.row(&self.node.node);
+        if let Some(service) = self.services.get(&service) {
+            row.service_name = service.row.service.clone();
+            row.service_tags = service.row.tags.clone();
+        }
+        let old = self.remove_check(&id);
+        let old = old
+            .as_ref()
+            .filter(|_| definition.kind != Kind::Maintenance);
+        if let Some(old) = old {
+            (row.status, row.output) = (old.row.status, old.row.output.clone());
+            row.exposed_port = old.row.exposed_port;
+        }
+        let (successes, failures) = match old.filter(|old| *old.definition == definition) {
+            Some(same) => (same.successes, same.failures),
+            // The first result counts at once, as in Consul.
+            None => (
+                definition.success_before_passing,
+                definition.failures_before_critical,
+            ),
+        };
+        let has_token = service.is_empty() || !definition.token.0.is_empty();
+        let own = LocalCheck {
+            row: reuse(old.map(|old| &old.row), row),
+            token: has_token.then(|| self.token_for(&definition.token, &source)),
+            source,
+            exposure: old.map(|old| old.exposure.clone()).unwrap_or_default(),
+            output_due: old.and_then(|old| old.output_due),
+            expires: match definition.kind {
+                Kind::Ttl(ttl) => Some(now + ttl),
+                _ => None,
+            },
+            definition: reuse(old.map(|old| &old.definition), definition),
+            critical_since: None,
+            successes,
+            failures,
+        };
+        self.check_ids
+            .entry(service)
+            .or_default()
+            .insert(id.clone());
+        self.checks.insert(id, own);
+    }
+
+    fn remove_service(&mut self, id: &str) {
+        self.services.remove(id);
+        for check in self.check_ids.remove(id).unwrap_or_default() {
+            self.checks.remove(&check);
+        }
+    }
+
+    fn remove_check(&mut self, id: &str) -> Option<LocalCheck> {
+        let removed = self.checks.remove(id)?;
+        if let Some(ids) = self.check_ids.get_mut(&removed.row.service_id) {
+            ids.remove(id);
+        }
+        Some(removed)
+    }
+
+    /// Updates what is derived from other rows.
+    fn refresh(&mut self, now: Instant) {
         self.refresh_aliases(now);
         self.refresh_exposed_checks();
-        true
     }
 
-    /// Removes services and checks that files no longer define. Returns the ids of removed checks.
-    pub(super) fn drop_missing_from_files(
-        &mut self,
-        service: impl Fn(&str) -> bool,
-        check: impl Fn(&str) -> bool,
-        now: Instant,
-    ) -> Vec<String> {
-        let services = self.services.iter();
-        let missing: Vec<String> = services
-            .filter(|(id, own)| own.source == Source::File && !service(id))
-            .map(|(id, _)| id.clone())
-            .collect();
-        let mut removed: Vec<String> = Vec::new();
-        for id in missing {
-            removed.extend(self.drop_service(&id, now).unwrap_or_default());
+    /// Copies a service's name and tags to its checks, which show them in the catalog.
+    fn copy_to_checks(&mut self, service: &Service) {
+        for id in self.check_ids.get(&service.id).into_iter().flatten() {
+            if let Some(check) = self.checks.get_mut(id)
+                && (check.row.service_name != service.service
+                    || check.row.service_tags != service.tags)
+            {
+                let row = Arc::make_mut(&mut check.row);
+                row.service_name.clone_from(&service.service);
+                row.service_tags.clone_from(&service.tags);
+            }
         }
-        let checks = self.checks.iter();
-        let missing: Vec<String> = checks
-            .filter(|(id, own)| own.source == Source::File && !check(id))
-            .map(|(id, _)| id.clone())
-            .collect();
-        for id in missing {
-            self.drop_check(&id, now);
-            removed.push(id);
+    }
+
+    fn token_for(&self, token: &Secret, source: &Source) -> CatalogToken {
+        match source {
+            _ if !self.settings.acl_enabled => CatalogToken::Agent,
+            _ if !token.0.is_empty() => CatalogToken::Explicit(token.clone()),
+            Source::File => CatalogToken::Files,
+            Source::Api(_) => CatalogToken::Default,
         }
-        removed
-    }
-
-    /// Whether a service from a file is registered with the same definition.
-    pub(super) fn has_service(&self, definition: &ServiceDefinition) -> bool {
-        let row = self.with_catalog_values(&definition.service);
-        let own = self.services.get(&definition.service.id);
-        own.is_some_and(|own| {
-            own.source == Source::File
-                && own.token == definition.token
-                && own.defined_tags == definition.service.tags
-                && *own.row == row
-        }) && definition.checks.iter().all(|check| self.has_check(check))
-    }
-
-    /// Whether a check from a file is registered with the same definition.
-    pub(super) fn has_check(&self, definition: &CheckDefinition) -> bool {
-        let own = self.checks.get(&definition.id);
-        own.is_some_and(|own| own.source == Source::File && *own.definition == *definition)
-    }
-
-    /// Ids of the checks of a service.
-    pub(super) fn ids_of_checks(&self, service: &str) -> Vec<String> {
-        let checks = self.checks.iter();
-        checks
-            .filter(|(_, check)| check.row.service_id == service)
-            .map(|(id, _)| id.clone())
-            .collect()
-    }
-
-    /// The checks that determine a service's health: its own and the node's.
-    pub(super) fn checks_for(&self, service: &str) -> Vec<Arc<Check>> {
-        let checks = self.checks.values();
-        checks
-            .filter(|c| c.row.service_id == service || c.row.service_id.is_empty())
-            .map(|check| check.row.clone())
-            .collect()
     }
 }
 
-/// Adds the tagged addresses of the address's family that the definition does not have, as Consul does.
-fn add_addresses_by_family(row: &mut Service) {
-    let purposes = match row.address.parse() {
-        Ok(IpAddr::V4(_)) => ["lan_ipv4", "wan_ipv4"],
-        Ok(IpAddr::V6(_)) => ["lan_ipv6", "wan_ipv6"],
-        Err(_) => return,
-    };
-    for purpose in purposes {
-        let own = ServiceAddress {
-            address: row.address.clone(),
-            port: row.port,
-        };
-        if !row.tagged_addresses.contains_key(purpose) {
-            row.tagged_addresses.insert(purpose.to_owned(), own);
-        }
+/// `old` if it equals `new`, so that a comparison of pointers shows that nothing has changed.
+pub(super) fn reuse<T: PartialEq>(old: Option<&Arc<T>>, new: T) -> Arc<T> {
+    let same = old.filter(|old| ***old == new).cloned();
+    same.unwrap_or_else(|| Arc::new(new))
+}
+
+/// Warns about a name that DNS cannot find.
+fn warn_about_name(name: &str) {
+    let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    if name.len() > 63 || !name.chars().all(valid) {
+        tracing::warn!(
+            target: "agent",
+            "Service name will not be discoverable via DNS. Valid names have up to 63 alpha-numerics, dashes and underscores: service={name}"
+        );
     }
 }

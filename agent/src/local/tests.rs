@@ -1,5 +1,7 @@
 //! Local services whose disk outlives a restart of the agent.
 
+mod restarts;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -11,9 +13,8 @@ use futures::future::{BoxFuture, FutureExt as _, ready};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{
-    CatalogToken, Error, Local, MemberPeriod, NODE_MAINTENANCE, Servers, Settings, Source,
-};
+use super::definitions::Source;
+use super::{CatalogToken, Error, Local, MemberPeriod, NODE_MAINTENANCE, Servers, Settings};
 use crate::rpc::{Error as RpcError, ReadOptions, Reply};
 use crate::service_definition::RawDefinition;
 use agent_env::{Env, MemoryDisk};
@@ -321,7 +322,10 @@ async fn persisted_service_of_an_older_version_gets_its_sidecar() {
     for _ in 0..2 {
         let local = agent.restart(&[]).await;
         let sidecar = local.service("web-sidecar-proxy").expect("there");
-        assert_eq!((sidecar.row.port, sidecar.source), (20000, Source::Api));
+        assert_eq!(
+            (sidecar.row.port, sidecar.source.stored().is_some()),
+            (20000, true)
+        );
         assert_eq!(local.service("web").expect("there").row.mesh, None);
     }
 }
@@ -384,7 +388,12 @@ impl TestServers {
 }
 
 impl Servers for TestServers {
-    fn read(&self, query: Query, _: ReadOptions) -> BoxFuture<'_, Result<Reply, RpcError>> {
+    fn read(
+        &self,
+        _: &CatalogToken,
+        query: Query,
+        _: ReadOptions,
+    ) -> BoxFuture<'_, Result<Reply, RpcError>> {
         self.reads.send_modify(|reads| *reads += 1);
         if let Some(error) = self.error() {
             return ready(Err(error)).boxed();

@@ -2,19 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _};
 use uuid::Uuid;
 
-use super::{Error, Node, ReadOptions, Reply};
+use super::{Error, Gauge, Node, ReadOptions, Reply};
 use crate::config::Config;
 use crate::leader::own_row;
 use crate::leader::peers::server_addr;
-use crate::local::{CatalogToken, MemberPeriod, Servers, Settings};
+use crate::local::{CatalogToken, Cause, MemberPeriod, Row, Servers, Settings, SyncReport};
 use crate::tls::Tls;
+use agent_acl::{Access, Resource};
 use agent_gossip::Status;
 use agent_gossip::affiliation::LAST_RESTORE;
 use agent_state::{Command, Outcome, Query};
+
+/// Interval at which a write that waits looks for a new leader.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Settings of local services and checks, from the configuration.
 pub(super) fn settings(config: &Config, id: Uuid, tls: Arc<Tls>) -> Settings {
@@ -95,6 +100,66 @@ impl Node {
         }
     }
 
+    /// The rows that cannot be synced, without the names that the caller may not read.
+    pub(super) async fn visible_sync_report(&self) -> SyncReport {
+        let mut report = self.local().sync_report();
+        if report.rows.iter().all(|one| one.row == Row::Node) {
+            return report;
+        }
+        let holder = self.holder().await;
+        for one in &mut report.rows {
+            let (resource, name) = match one.service_name.as_str() {
+                "" => (Resource::Node, self.config().node_name.as_str()),
+                service => (Resource::Service, service),
+            };
+            let may_read = holder.as_ref().is_ok_and(|holder| {
+                holder
+                    .iter()
+                    .all(|holder| holder.may(resource, name, Access::Read))
+            });
+            if let (Row::Service(id) | Row::Check(id), false) = (&mut one.row, may_read) {
+                "<hidden>".clone_into(id);
+                "names and details need service:read and node:read"
+                    .clone_into(&mut one.refusal.text);
+            }
+        }
+        report
+    }
+
+    /// The number of rows that cannot be synced for each cause, and whether the data directory lacks changes.
+    pub(super) fn sync_gauges(&self) -> impl Iterator<Item = Gauge> {
+        let report = self.local().sync_report();
+        let unsynced = Cause::ALL.map(|cause| {
+            let name = match cause {
+                Cause::Acl => "agent.unsynced.acl",
+                Cause::Quota => "agent.unsynced.quota",
+                Cause::Limit => "agent.unsynced.limit",
+                Cause::Unavailable => "agent.unsynced.unavailable",
+                Cause::Rejected => "agent.unsynced.rejected",
+            };
+            (name, report.count(cause) as f64)
+        });
+        let is_unstored = self.local().store_error().is_some();
+        unsynced
+            .into_iter()
+            .chain([("agent.unstored", f64::from(u8::from(is_unstored)))])
+    }
+
+    /// Returns when this agent knows another leader than the first one that it has known since the call.
+    async fn until_leader_changes(&self) {
+        let mut first = None;
+        loop {
+            let leader = match &self.inner.server {
+                Some(server) => server.leader_address(),
+                None => self.inner.leader_hint.address(),
+            };
+            if leader.is_some_and(|leader| *first.get_or_insert(leader) != leader) {
+                return;
+            }
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+        }
+    }
+
     /// The node's metadata: that of the configuration, and the keys that the agent adds.
     pub fn meta(&self) -> BTreeMap<String, String> {
         self.local().node().meta.clone().into_iter().collect()
@@ -102,8 +167,13 @@ impl Node {
 }
 
 impl Servers for Node {
-    fn read(&self, query: Query, options: ReadOptions) -> BoxFuture<'_, Result<Reply, Error>> {
-        let own = self.with_agent_token().unlimited();
+    fn read(
+        &self,
+        token: &CatalogToken,
+        query: Query,
+        options: ReadOptions,
+    ) -> BoxFuture<'_, Result<Reply, Error>> {
+        let own = self.with_catalog_token(token).unlimited();
         async move { own.read(query, options).await }.boxed()
     }
 
@@ -113,7 +183,15 @@ impl Servers for Node {
         command: Command,
     ) -> BoxFuture<'_, Result<Outcome, Error>> {
         let own = self.with_catalog_token(name);
-        async move { own.propose_for_sync(command).await }.boxed()
+        async move {
+            tokio::select! {
+                biased;
+                outcome = own.propose_for_sync(command) => outcome,
+                // A frozen leader never responds, and the sync can repeat any write.
+                () = own.until_leader_changes() => Err(Error::Unknown),
+            }
+        }
+        .boxed()
     }
 
     fn nodes(&self) -> usize {

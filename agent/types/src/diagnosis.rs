@@ -81,6 +81,10 @@ pub enum Kind {
     StateLarge,
     /// The state has reached its quota, so writes are refused.
     StateFull,
+    /// The catalog does not follow services or checks of this agent.
+    NotSynced,
+    /// The data directory lacks changes of this agent's services or checks.
+    NotStored,
     /// A kind of another release.
     #[default]
     #[serde(other)]
@@ -116,6 +120,8 @@ impl Kind {
             | Self::CriticalServices
             | Self::StateLarge
             | Self::StateFull
+            | Self::NotSynced
+            | Self::NotStored
             | Self::ProxiesCutOff
             | Self::ProxiesRejecting
             | Self::ProxiesUnauthorized => false,

@@ -82,6 +82,25 @@ groups:
         annotations:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }}/{{ $labels.cluster }} makes no progress, although its disk responds'
           description: Its liveness probe fails, and restarts it. Its log says what is stuck; report that as a bug.
+      - alert: ConsulServicesNotSynced
+        expr: >-
+          label_replace(consul_agent_unsynced_acl > 0, "cause", "acl", "", "")
+          or label_replace(consul_agent_unsynced_quota > 0, "cause", "quota", "", "")
+          or label_replace(consul_agent_unsynced_limit > 0, "cause", "limit", "", "")
+          or label_replace(consul_agent_unsynced_unavailable > 0, "cause", "unavailable", "", "")
+          or label_replace(consul_agent_unsynced_rejected > 0, "cause", "rejected", "", "")
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.pod }} in {{ $labels.namespace }}/{{ $labels.cluster }} cannot sync services or checks to the catalog (cause: {{ $labels.cause }})'
+          description: The catalog and DNS may list instances that have failed, or lack healthy ones. `agent status` on that agent names them, and has the remedy.
+      - alert: ConsulServicesNotStored
+        expr: consul_agent_unstored > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.pod }} in {{ $labels.namespace }}/{{ $labels.cluster }} cannot store changes of its services and checks'
+          description: It refuses registrations, and a restart may undo recent changes. Free space in its data directory, or make that writable.
       - alert: ConsulStateNearQuota
         expr: consul_state_bytes > 0.75 * consul_state_quota_bytes
         for: 1m

@@ -14,6 +14,7 @@ mod login;
 mod matrix;
 mod replication;
 mod restore;
+mod sync;
 mod tokens;
 
 /// A token with the policy `global-management`.

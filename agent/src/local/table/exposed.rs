@@ -207,7 +207,6 @@ impl super::LocalCheck {
         self.exposure = exposure;
         if self.row.exposed_port != port {
             Arc::make_mut(&mut self.row).exposed_port = port;
-            self.in_sync = false;
         }
     }
 }

@@ -1,18 +1,44 @@
-//! Applies results to checks: thresholds, TTLs, aliases.
+//! Applies results to checks: thresholds, TTLs, and those from before a restart.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{LocalCheck, Table};
+use super::{LocalCheck, Table, is_local_alias};
 use crate::local::output::truncate;
-use crate::service_definition::{CheckDefinition, Kind};
+use crate::service_definition::Kind;
 use agent_env::bounded;
-use agent_state::{Check, CheckStatus};
+use agent_state::CheckStatus;
 
 /// Output of a check whose TTL has expired, followed by the previous output.
 const EXPIRED: &str = "TTL expired";
+
+/// The state of a check that outlives a restart. The default is critical.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(in crate::local) struct LastResult {
+    pub(in crate::local) status: CheckStatus,
+    pub(in crate::local) output: String,
+    /// When the TTL expires, if one is running.
+    pub(in crate::local) expires: Option<Instant>,
+}
+
+impl LastResult {
+    pub(in crate::local) fn of(check: &LocalCheck) -> Self {
+        Self {
+            status: check.row.status,
+            output: check.row.output.clone(),
+            expires: check.expires,
+        }
+    }
+
+    /// Whether this is the state of the check. Only a reported output counts: the next run produces any other one again.
+    pub(in crate::local) fn is_current(&self, check: &LocalCheck) -> bool {
+        (self.status, self.expires) == (check.row.status, check.expires)
+            && (self.expires.is_none() || self.output == check.row.output)
+    }
+}
 
 impl Table {
     /// Records the result of a run. Returns whether anything changed.
@@ -34,7 +60,25 @@ impl Table {
     }
 
     /// Sets a check's status and output, ignoring thresholds. Returns whether anything changed.
-    pub(in crate::local) fn set(
+    fn set(
+        &mut self,
+        id: &str,
+        status: CheckStatus,
+        output: &str,
+        now: Instant,
+        random: u64,
+    ) -> bool {
+        let before = self.checks.get(id).map(|check| check.row.status);
+        let has_changed = self.set_row(id, status, output, now, random);
+        // Aliases do not show the output of a passing check.
+        if has_changed && before.max(Some(status)) > Some(CheckStatus::Passing) {
+            self.refresh_aliases(now);
+        }
+        has_changed
+    }
+
+    /// As [`Table::set`], without updating aliases.
+    fn set_row(
         &mut self,
         id: &str,
         status: CheckStatus,
@@ -53,9 +97,11 @@ impl Table {
             false if check.definition.has_output() => output.to_owned(),
             false => truncate(output, max),
         };
+        let deregister_at = check.deregister_at();
         check.track_critical(status, now);
         if check.row.status == status && check.row.output == output {
-            return false;
+            // The timers must learn of a new deadline.
+            return check.deregister_at() != deregister_at;
         }
         let same_status = check.row.status == status;
         let row = Arc::make_mut(&mut check.row);
@@ -69,10 +115,8 @@ impl Table {
                 .output_due
                 .get_or_insert(now + Duration::from_nanos(wait));
         } else {
-            check.in_sync = false;
             check.output_due = None;
         }
-        self.refresh_aliases(now);
         true
     }
 
@@ -93,53 +137,67 @@ impl Table {
         Ok(self.set(id, status, output, now, random))
     }
 
-    /// Restores the status of a TTL check after a restart, with the rest of its time.
+    /// Whether a check has a state that does not follow from the definitions.
+    pub(in crate::local) fn has_result(&self, check: &LocalCheck) -> bool {
+        let is_initial = check.row.status.min(check.definition.status) == CheckStatus::Critical
+            && check.row.output.is_empty();
+        !is_initial && !is_local_alias(&check.definition, &self.node.node)
+    }
+
+    /// Gives checks the results that they had before a restart.
     pub(in crate::local) fn restore(
         &mut self,
-        id: &str,
-        status: CheckStatus,
-        output: &str,
-        left: Duration,
+        results: &BTreeMap<String, LastResult>,
         now: Instant,
     ) {
-        if let Some(check) = self.checks.get_mut(id)
-            && let Kind::Ttl(ttl) = check.definition.kind
-        {
+        for (id, result) in results {
+            let Some(check) = self.checks.get_mut(id) else {
+                continue;
+            };
+            let (status, output) = match (&check.definition.kind, result.expires) {
+                (Kind::Ttl(ttl), Some(expires)) => {
+                    // More than the TTL is left if the clock was set back, as on a machine that boots without the time.
+                    check.expires = Some(expires.min(now + *ttl));
+                    check.track_critical(result.status, now);
+                    (result.status, result.output.clone())
+                }
+                (Kind::Ttl(_), None) => (CheckStatus::Critical, expired(&result.output)),
+                (Kind::Alias { .. }, _) => (result.status, result.output.clone()),
+                // The service may have died with the agent, so only a new run improves on the initial status.
+                _ if result.status < check.row.status => continue,
+                _ => (result.status, result.output.clone()),
+            };
             let row = Arc::make_mut(&mut check.row);
-            (row.status, row.output) = (status, output.to_owned());
-            check.track_critical(status, now);
-            // More is left if the clock was set back since, as on a machine that boots without the time.
-            check.expires = Some(now + left.min(ttl));
+            (row.status, row.output) = (status, output);
         }
+        self.refresh_aliases(now);
     }
 
     /// Applies all timeouts up to `now`. Returns whether anything changed.
     pub(in crate::local) fn tick(&mut self, now: Instant) -> bool {
         let mut changed = false;
         let due = |time: Option<Instant>| time.is_some_and(|time| time <= now);
-        let expired: Vec<String> = self
+        let missed: Vec<String> = self
             .checks
             .iter()
             .filter(|(_, check)| due(check.expires))
             .map(|(id, _)| id.clone())
             .collect();
-        for id in expired {
+        for id in missed {
             let Some(check) = self.checks.get_mut(&id) else {
                 continue;
             };
             check.expires = None;
-            let output = match check.row.output.as_str() {
-                "" => EXPIRED.to_owned(),
-                last if last.starts_with(EXPIRED) => last.to_owned(),
-                last => format!("{EXPIRED} (last output before timeout follows): {last}"),
-            };
+            let output = expired(&check.row.output);
             tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={id}");
-            changed |= self.set(&id, CheckStatus::Critical, &output, now, 0);
+            changed |= self.set_row(&id, CheckStatus::Critical, &output, now, 0);
+        }
+        if changed {
+            self.refresh_aliases(now);
         }
         for check in self.checks.values_mut() {
             if due(check.output_due) {
                 check.output_due = None;
-                check.in_sync = false;
                 changed = true;
             }
         }
@@ -161,41 +219,6 @@ impl Table {
         let found = checks.find(|check| check.deregister_at().is_some_and(|at| at <= now))?;
         Some(found.row.service_id.clone())
     }
-
-    /// Updates aliases of services on this node.
-    pub(in crate::local) fn refresh_aliases(&mut self, now: Instant) {
-        let aliases: Vec<(String, Arc<CheckDefinition>)> = self
-            .checks
-            .iter()
-            .filter(|(_, check)| is_local_alias(&check.definition, &self.settings.node))
-            .map(|(id, check)| (id.clone(), check.definition.clone()))
-            .collect();
-        for (id, definition) in &aliases {
-            let Kind::Alias { service, .. } = &definition.kind else {
-                continue;
-            };
-            let services = aliased_services(&aliases, service);
-            let sources = self.checks.values().filter(|check| {
-                let of = check.row.service_id.as_str();
-                (of.is_empty() || services.contains(&of))
-                    && !is_local_alias(&check.definition, &self.settings.node)
-            });
-            let mut named = services.iter().filter(|id| !id.is_empty());
-            let (status, output) = match named.find(|id| !self.services.contains_key(**id)) {
-                Some(service) => missing(service, &self.settings.node),
-                None => worst(sources.map(|check| &*check.row)),
-            };
-            let Some(check) = self.checks.get_mut(id) else {
-                continue;
-            };
-            check.track_critical(status, now);
-            if check.row.status != status || check.row.output != output {
-                let row = Arc::make_mut(&mut check.row);
-                (row.status, row.output) = (status, output);
-                check.in_sync = false;
-            }
-        }
-    }
 }
 
 /// Why a reported status was rejected.
@@ -206,6 +229,11 @@ pub(in crate::local) enum NoHeartbeat {
 }
 
 impl LocalCheck {
+    /// Whether the catalog may have an older output for now.
+    pub(in crate::local) fn defers_output(&self) -> bool {
+        self.output_due.is_some()
+    }
+
     /// The new status after a result, if enough consecutive results agree; `None` for no change.
     fn apply_thresholds(&mut self, result: CheckStatus) -> Option<CheckStatus> {
         let definition = &self.definition;
@@ -230,7 +258,7 @@ impl LocalCheck {
     }
 
     /// Records since when the check has been critical, from the status of a result.
-    fn track_critical(&mut self, status: CheckStatus, now: Instant) {
+    pub(super) fn track_critical(&mut self, status: CheckStatus, now: Instant) {
         self.critical_since = match status {
             CheckStatus::Critical => self.critical_since.or(Some(now)),
             CheckStatus::Passing | CheckStatus::Warning => None,
@@ -247,58 +275,11 @@ impl LocalCheck {
     }
 }
 
-/// Whether a check is an alias for something on this node.
-pub(in crate::local) fn is_local_alias(definition: &CheckDefinition, own: &str) -> bool {
-    matches!(&definition.kind, Kind::Alias { node, .. } if node.is_empty() || node == own)
-}
-
-/// The services whose checks determine an alias of `service`: this one, and those that its own aliases refer to.
-fn aliased_services<'a>(
-    aliases: &'a [(String, Arc<CheckDefinition>)],
-    service: &'a str,
-) -> Vec<&'a str> {
-    let mut found = vec![service];
-    let mut next = 0;
-    while let Some(&service) = found.get(next) {
-        next += 1;
-        for (_, alias) in aliases {
-            if let Kind::Alias {
-                service: target, ..
-            } = &alias.kind
-                && (alias.service_id == service || alias.service_id.is_empty())
-                && !found.contains(&target.as_str())
-            {
-                found.push(target);
-            }
-        }
-    }
-    found
-}
-
-/// Status and output of an alias for a service that does not exist.
-pub(in crate::local) fn missing(service: &str, node: &str) -> (CheckStatus, String) {
-    let output = format!("Service {service} could not be found on node {node}");
-    (CheckStatus::Critical, output)
-}
-
-/// The worst status among the checks, with its output.
-pub(in crate::local) fn worst<'a>(
-    checks: impl Iterator<Item = &'a Check>,
-) -> (CheckStatus, String) {
-    let mut found: Option<&Check> = None;
-    for check in checks {
-        if found.is_none_or(|worst| check.status > worst.status) {
-            found = Some(check);
-        }
-    }
-    match found {
-        None => (CheckStatus::Passing, "No checks found.".to_owned()),
-        Some(check) if check.status == CheckStatus::Passing => {
-            (CheckStatus::Passing, "All checks passing.".to_owned())
-        }
-        Some(check) => {
-            let output = format!("Aliased check {:?} failing: {}", check.name, check.output);
-            (check.status, output)
-        }
+/// The output of a check whose TTL has expired after this output.
+fn expired(last: &str) -> String {
+    match last {
+        "" => EXPIRED.to_owned(),
+        _ if last.starts_with(EXPIRED) => last.to_owned(),
+        _ => format!("{EXPIRED} (last output before timeout follows): {last}"),
     }
 }

@@ -5,14 +5,19 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::results::NoHeartbeat;
-use super::{CatalogToken, Source, Table, TableSettings};
+use super::{CatalogToken, Table, TableSettings};
+use crate::local::definitions::Definitions;
+use crate::local::sync::{Inventory, Pacing, SyncState, Write};
+use crate::rpc::Error;
 use crate::service_definition::{RawDefinition, ServiceDefinition};
+use agent_acl::{DefaultPolicy, ResolvedToken, TokenRules};
 use agent_state::{
-    Answer, CONSUL_VIRTUAL, Check, CheckStatus, Command, Deregister, Node, Query, Stamped, Store,
+    Answer, CONSUL_VIRTUAL, Check, CheckStatus, Command, Node, Outcome, Query, Stamped, Store,
     VirtualIpCommand,
 };
 
 mod exposed;
+mod refusals;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -26,21 +31,32 @@ struct TestTable {
     table: Table,
     store: Store,
     now: Instant,
+    state: SyncState,
+    /// With ACLs: the rules of the agent's token, and the tokens that no longer exist.
+    agent_rules: &'static str,
+    deleted: Vec<&'static str>,
+    refuse: fn(&Command) -> Option<Error>,
 }
 
 impl TestTable {
     fn new() -> Self {
         let settings = TableSettings {
-            node: "n".into(),
+            sidecar_ports: None,
             output_max: 20,
             discard_output: false,
             update_interval: 5 * MINUTE,
             acl_enabled: false,
             expose_ports: Some((21500, 21502)),
         };
-        let (table, store) = (Table::new(settings), Store::default());
-        let now = Instant::now();
-        Self { table, store, now }
+        Self {
+            table: Table::new(settings, Self::own()),
+            store: Store::default(),
+            now: Instant::now(),
+            state: SyncState::default(),
+            agent_rules: "",
+            deleted: Vec::new(),
+            refuse: |_| None,
+        }
     }
 
     fn own() -> Node {
@@ -52,37 +68,106 @@ impl TestTable {
         }
     }
 
+    fn definitions(&self, service: Value) -> Definitions {
+        let (mut all, raw) = (
+            Definitions::default(),
+            RawDefinition::service(service).unwrap().0,
+        );
+        all.add_service(&raw, &self.table).unwrap();
+        all
+    }
+
     fn put(&mut self, value: Value) {
-        self.table
-            .put_service(&service(value), Source::Api, false, self.now);
+        self.table.put(self.definitions(value), false, self.now);
     }
 
     fn check(&mut self, value: Value) {
-        let definition = RawDefinition::check(value).expect("an object").0.to_check();
-        let definition = Arc::new(definition.expect("valid"));
-        self.table.put_check(definition, Source::Api, self.now);
+        let mut all = Definitions::default();
+        all.add_check(&RawDefinition::check(value).unwrap().0)
+            .unwrap();
+        self.table.put(all, false, self.now);
+    }
+
+    fn reload(&mut self, service: Option<Value>) {
+        let files = service.map(|value| RawDefinition::service(value).unwrap().0);
+        let files = Definitions::from_files(files.as_slice(), &[], &self.table).unwrap();
+        self.table.replace_files(files, self.now);
     }
 
     fn apply(&mut self, command: Command) {
-        let index = self.store.last_index() + 1;
-        let outcome = self.store.apply(
-            index,
-            &Stamped {
-                unix_ms: 0,
-                command,
+        assert_eq!(self.try_apply(command), Outcome::Done);
+    }
+
+    fn try_apply(&mut self, command: Command) -> Outcome {
+        let (index, unix_ms) = (self.store.last_index() + 1, 0);
+        self.store.apply(index, &Stamped { unix_ms, command })
+    }
+
+    fn holder(&self, token: &CatalogToken) -> ResolvedToken {
+        let rules = match token {
+            CatalogToken::Agent => self.agent_rules.to_owned(),
+            CatalogToken::Explicit(name) if !self.deleted.contains(&&*name.0) => {
+                format!("service {:?} {{ policy = \"write\" }}", name.0)
+            }
+            _ => String::new(),
+        };
+        let rules = TokenRules {
+            accessor: uuid::Uuid::nil(),
+            rules: vec![rules],
+            expires_ms: None,
+        };
+        let default = if self.table.settings.acl_enabled {
+            DefaultPolicy::Deny
+        } else {
+            DefaultPolicy::Allow
+        };
+        ResolvedToken::new(&rules, default, false).unwrap()
+    }
+
+    fn next_writes(&mut self) -> Vec<Write> {
+        self.state.plan(&self.table, self.now).writes
+    }
+
+    fn send(&mut self, writes: Vec<Write>) {
+        let round = writes.into_iter().map(|write| {
+            let command = write.command(&self.table.node);
+            let denied = self
+                .holder(&write.token)
+                .check_command(&self.store, &command)
+                .err();
+            let error = (self.refuse)(&command).or(denied.map(Error::from));
+            (
+                write,
+                error.map_or_else(|| Ok(self.try_apply(command)), Err),
+            )
+        });
+        let round = round.collect();
+        self.record(round);
+    }
+
+    fn record(&mut self, round: Vec<(Write, Result<Outcome, Error>)>) {
+        let random = &agent_env::SeededRandom::new(0);
+        self.state.record(
+            &self.table,
+            round,
+            &Pacing {
+                now: self.now,
+                factor: 1,
+                random,
             },
         );
-        assert_eq!(outcome, agent_state::Outcome::Done);
     }
 
     /// Writes all differences to the catalog. Returns the number of commands.
     fn push(&mut self) -> usize {
-        for sent in 0..100 {
-            let Some(push) = self.table.next_push(&Self::own(), usize::MAX) else {
+        let mut sent = 0;
+        while sent < 100 {
+            let writes = self.next_writes();
+            if writes.is_empty() {
                 return sent;
-            };
-            self.apply(push.command.clone());
-            self.table.confirm(&push);
+            }
+            sent += writes.len();
+            self.send(writes);
         }
         panic!("the catalog never agrees with the agent");
     }
@@ -94,15 +179,22 @@ impl TestTable {
     }
 
     fn compare(&mut self) {
-        let node = || "n".to_owned();
-        let Answer::NodeServices(found) = self.store.query(&Query::NodeServices { node: node() })
-        else {
+        let query = Query::NodeInventory { node: "n".into() };
+        let mut answer = self.store.query(&query);
+        let is_filtered = self.table.settings.acl_enabled
+            && self
+                .holder(&CatalogToken::Agent)
+                .filter(&query, &mut answer);
+        let Answer::NodeInfos(mut found) = answer else {
             panic!()
         };
-        let checks = self.rows();
-        let services = found.as_ref().map_or(&[][..], |found| &found.services);
-        let row = found.as_ref().map(|found| &*found.node);
-        self.table.compare(&Self::own(), row, services, &checks);
+        self.state.observe(
+            &mut self.table,
+            Inventory {
+                found: found.pop(),
+                is_complete: !is_filtered,
+            },
+        );
     }
 
     fn rows(&self) -> Vec<Arc<Check>> {
@@ -169,7 +261,11 @@ fn registration_is_written_exactly_once() {
     assert_eq!(test.sync(), 1, "the node itself");
     test.put(json!({"Name": "web", "Port": 80, "Tags": ["a"], "Check": {"TTL": "1m", "Status": "passing"}}));
     test.check(json!({"Name": "disk", "TTL": "1m"}));
-    assert_eq!(test.push(), 1, "in one command");
+    assert_eq!(
+        test.push(),
+        2,
+        "the node's check, then the service with its check"
+    );
     let index = test.store.last_index();
     assert_eq!((test.push(), test.sync(), test.sync()), (0, 0, 0));
     assert_eq!(test.store.last_index(), index);
@@ -259,7 +355,10 @@ fn foreign_changes_in_the_catalog_are_reverted() {
         services: vec![
             foreign("web", &["x"]),
             foreign("alien", &[]),
-            foreign("consul", &[]),
+            agent_state::Service {
+                meta: [("raft_version".to_owned(), "3".to_owned())].into(),
+                ..foreign("consul", &[])
+            },
             foreign("open", &["theirs"]),
         ],
         checks: vec![check("alien check"), check(agent_state::SERF_HEALTH)],
@@ -285,63 +384,25 @@ fn foreign_changes_in_the_catalog_are_reverted() {
     test.apply(Command::Deregister(agent_state::Deregister::Node {
         node: "n".into(),
     }));
-    assert_eq!(test.sync(), 1);
+    assert_eq!(test.sync(), 2, "the node, then its services");
     assert!(test.in_catalog("service:web").is_some());
-}
-
-#[test]
-fn with_acls_an_id_with_a_new_owner_is_removed_with_the_agents_token_first() {
-    let mut test = TestTable::new();
-    test.table.settings.acl_enabled = true;
-    let up = json!({"CheckID": "up", "TTL": "1m"});
-    test.put(json!({"Name": "web", "Token": "t1", "Check": up}));
-    test.put(json!({"Name": "api", "Token": "t2"}));
-    test.sync();
-    let (node, id) = ("n".to_owned(), "up".to_owned());
-    let moved_check = Deregister::Check { node, id };
-    let (node, id) = ("n".to_owned(), "web".to_owned());
-    let renamed_service = Deregister::Service { node, id };
-    for (definition, removal) in [
-        (
-            json!({"Name": "api", "Token": "t2", "Check": up}),
-            moved_check,
-        ),
-        (
-            json!({"ID": "web", "Name": "shop", "Token": "t3", "Check": {"TTL": "1m"}}),
-            renamed_service,
-        ),
-    ] {
-        test.put(definition);
-        assert!(test.table.compare_first);
-        test.compare();
-        let first = test.table.next_push(&TestTable::own(), usize::MAX);
-        let first = first.expect("something to send");
-        assert_eq!(first.command, Command::Deregister(removal));
-        assert_eq!(first.token, CatalogToken::Agent);
-        test.push();
-        assert_eq!(test.sync(), 0);
-    }
-    let rows = test.rows();
-    let rows: Vec<_> = rows
-        .iter()
-        .map(|row| (&*row.check_id, &*row.service_name))
-        .collect();
-    assert_eq!(rows, [("service:web", "shop"), ("up", "api")]);
 }
 
 #[test]
 fn row_that_changes_during_a_write_is_written_again() {
     let mut test = TestTable::new();
+    let in_flight = test.next_writes();
+    Arc::make_mut(&mut test.table.node)
+        .meta
+        .insert("v".into(), "2".into());
+    test.send(in_flight);
+    assert_eq!((test.push(), test.sync()), (1, 0));
     test.put(json!({"Name": "web", "Check": {"TTL": "1m"}}));
-    let push = test
-        .table
-        .next_push(&TestTable::own(), usize::MAX)
-        .expect("something to send");
+    let in_flight = test.next_writes();
     test.table
         .heartbeat("service:web", Passing, "ok", test.now, 0)
         .expect("a TTL check");
-    test.table.confirm(&push);
-    test.apply(push.command);
+    test.send(in_flight);
     assert_eq!(test.push(), 1);
     assert_eq!(test.in_catalog("service:web"), Some((Passing, "ok".into())));
 }
@@ -536,17 +597,22 @@ fn alias_of_an_alias_follows_the_last_service() {
 #[test]
 fn reload_changes_only_changed_definitions() {
     let mut test = TestTable::new();
-    let old = service(json!({"Name": "web", "Address": "10.0.0.5", "Check": {"TTL": "1m"}}));
-    test.table.put_service(&old, Source::File, false, test.now);
-    test.put(json!({"Name": "api", "Check": {"TTL": "1m"}}));
-    assert!(test.table.has_service(&old));
-    assert!(!test.table.has_service(&service(
-        json!({"Name": "web", "Address": "10.0.0.5", "Check": {"TTL": "2m"}})
-    )));
+    let web = |port: u16, ttl: &str| json!({"Name": "web", "Address": "10.0.0.5", "Port": port, "Check": {"TTL": ttl}});
+    test.reload(Some(web(1, "2m")));
+    test.put(json!({"Name": "api", "Check": {"TTL": "1h"}}));
+    test.sync();
+    test.now += MINUTE;
+    for (port, ttl, writes, left) in [(1, "2m", 0, 1), (2, "2m", 1, 1), (2, "3m", 0, 3)] {
+        test.reload(Some(web(port, ttl)));
+        assert_eq!(
+            (test.push(), test.table.next_deadline()),
+            (writes, Some(test.now + left * MINUTE))
+        );
+    }
+    test.reload(None);
     assert_eq!(
-        test.table
-            .drop_missing_from_files(|_| false, |_| false, test.now),
-        ["service:web"]
+        test.table.checks.keys().collect::<Vec<_>>(),
+        ["service:api"]
     );
     let left: Vec<_> = test.table.services.keys().cloned().collect();
     assert_eq!(left, ["api"]);
@@ -555,19 +621,14 @@ fn reload_changes_only_changed_definitions() {
 #[test]
 fn reload_keeps_tags_that_the_catalog_has() {
     let mut test = TestTable::new();
-    let open = |port: u16, tag: &str| {
-        service(json!({"Name": "open", "Port": port, "Tags": [tag], "EnableTagOverride": true}))
-    };
-    let reload = |test: &mut TestTable, definition: &ServiceDefinition| {
-        let known = test.table.has_service(definition);
-        if !known {
-            let now = test.now;
-            test.table.put_service(definition, Source::File, false, now);
-        }
-        known
+    let open = |port: u16, tag: &str| json!({"Name": "open", "Port": port, "Tags": [tag], "EnableTagOverride": true});
+    // Returns whether the catalog has the definition already.
+    let reload = |test: &mut TestTable, definition: &Value| {
+        test.reload(Some(definition.clone()));
+        test.next_writes().is_empty()
     };
     let set_in_catalog = |test: &mut TestTable, port: u16, tag: &str| {
-        let service = open(port, tag).service;
+        let service = service(open(port, tag)).service;
         test.apply(Command::Register(Box::new(agent_state::Register {
             node: TestTable::own(),
             skip_node_update: true,
@@ -583,8 +644,8 @@ fn reload_keeps_tags_that_the_catalog_has() {
     // Another port is written with the tags that were set in the meantime.
     set_in_catalog(&mut test, 1, "newer");
     assert!(!reload(&mut test, &open(2, "file")));
-    assert!(test.table.compare_first);
-    assert_eq!((test.sync(), test.table.compare_first), (1, false));
+    assert!(test.state.plan(&test.table, test.now).needs_read);
+    assert_eq!(test.sync(), 1);
     let row = |test: &TestTable| {
         let row = &test.table.services["open"].row;
         (row.port, row.tags.join(","))
@@ -592,42 +653,10 @@ fn reload_keeps_tags_that_the_catalog_has() {
     assert_eq!(row(&test), (2, "newer".into()));
     // New tags in the file count, also after their first write was refused.
     assert!(!reload(&mut test, &open(2, "second")));
-    let push = test.table.next_push(&TestTable::own(), usize::MAX).unwrap();
-    test.table.set_aside(&push);
+    let refused = test.next_writes().remove(0);
+    test.record(vec![(refused, Err(Error::RateExceeded))]);
+    test.now += MINUTE;
     assert_eq!((test.sync(), row(&test)), (1, (2, "second".into())));
     set_in_catalog(&mut test, 2, "last");
     assert_eq!((test.sync(), row(&test)), (0, (2, "last".into())));
-}
-
-#[test]
-fn denied_checks_are_written_with_the_new_token_of_their_service() {
-    let mut test = TestTable::new();
-    test.table.settings.acl_enabled = true;
-    test.sync();
-    let web = |token: &str| json!({"Name": "web", "Token": token, "Check": {"TTL": "1h"}});
-    let next_push = |test: &TestTable| test.table.next_push(&TestTable::own(), usize::MAX);
-    test.put(web("deleted since"));
-    test.check(json!({"Name": "added later", "ServiceID": "web", "TTL": "1h"}));
-    let denied = next_push(&test).unwrap();
-    test.table.set_aside(&denied);
-    test.put(web("valid"));
-    // Without them, a critical instance would count as healthy.
-    assert_eq!(next_push(&test).unwrap().command, denied.command);
-}
-
-#[test]
-fn denied_deregistration_is_repeated_with_the_token_of_the_agent() {
-    let mut test = TestTable::new();
-    test.table.settings.acl_enabled = true;
-    test.put(json!({"Name": "web", "Token": "deleted since"}));
-    test.sync();
-    test.table.drop_service("web", test.now);
-    let next = |test: &TestTable| test.table.next_push(&TestTable::own(), usize::MAX);
-    let denied = next(&test).expect("a deregistration");
-    assert!(matches!(denied.token, CatalogToken::Explicit(_)));
-    assert!(test.table.deregister_as_agent(&denied));
-    let again = next(&test).expect("the same one");
-    assert_eq!(again.token, CatalogToken::Agent);
-    assert_eq!(again.command, denied.command);
-    assert!(!test.table.deregister_as_agent(&again), "no other token");
 }

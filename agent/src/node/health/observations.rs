@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use crate::leader::autopilot::ClusterHealth;
 use crate::leader::{SUPPORTS_HISTORY, all_servers_support};
+use crate::local::SyncReport;
 use crate::node::{
     Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
 };
@@ -28,6 +29,8 @@ pub(in crate::node) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct ClusterObservations {
     /// Name of this agent; empty if it describes another datacenter.
     pub node: String,
+    /// Datacenter of this agent; empty if it describes another one.
+    pub datacenter: String,
     /// `NAMESPACE/NAME` of the ConsulCluster that this agent is a pod of.
     pub owner: Option<String>,
     /// The primary datacenter, if this agent is in another one.
@@ -64,6 +67,10 @@ pub struct ClusterObservations {
     pub disk_stall: Option<PendingCall>,
     /// What this agent's watchdog has found stuck.
     pub stuck: Option<String>,
+    /// What keeps the catalog from following this agent's services and checks.
+    pub sync: SyncReport,
+    /// Why the data directory lacks changes of them, if it does.
+    pub store_error: Option<String>,
     /// This agent's alarms.
     pub alarms: Vec<(Alarm, Cause)>,
     /// The datacenters in which this server knows no living server.
@@ -133,6 +140,9 @@ impl Node {
             observations.primary = config
                 .is_secondary()
                 .then(|| config.primary_datacenter.clone());
+            observations.datacenter.clone_from(&config.datacenter);
+            observations.sync = node.visible_sync_report().await;
+            observations.store_error = node.local().store_error();
             observations.has_acls = config.acl.enabled;
             observations.owner = crate::pod::of_process();
             observations.disk_stall = node.env().disk.activity().stall();

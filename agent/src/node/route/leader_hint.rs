@@ -54,7 +54,7 @@ impl Failures {
 }
 
 impl LeaderHint {
-    pub(super) fn address(&self) -> Option<SocketAddr> {
+    pub(in crate::node) fn address(&self) -> Option<SocketAddr> {
         self.lock().address
     }
 
@@ -126,6 +126,7 @@ impl Node {
         let Some(leader) = leader else {
             return Response(Err(self.no_server_error()));
         };
+        hint.lock().address.get_or_insert(leader);
         let mut asked = pin!(self.ask_or_relay(leader, request, deadline));
         let answered = tokio::select! {
             biased;

@@ -31,6 +31,7 @@ impl Node {
                 f64::from(u8::from(self.not_live().is_some())),
             ),
         ];
+        gauges.extend(self.sync_gauges());
         gauges.extend(self.proxy_gauges());
         let alarms = self.alarms();
         gauges.extend(AlarmKind::ALL.map(|kind| {

@@ -87,9 +87,9 @@ fn central_setting_outlives_a_new_registration_of_the_proxy() {
     let mut test = TestTable::with_web();
     test.put(proxy(json!({})));
     assert_eq!(test.exposed_ports(), [0]);
-    test.table.checks.get_mut("a").unwrap().in_sync = true;
+    test.sync();
     assert!(test.table.expose_checks("proxy", true));
-    assert!(!test.table.checks["a"].in_sync);
+    assert_eq!((test.push(), test.rows()[0].exposed_port), (1, 21500));
     assert!(!test.table.expose_checks("proxy", true));
     test.put(proxy(json!({})));
     assert_eq!(test.exposed_ports(), [21500]);

@@ -1,0 +1,93 @@
+//! Alias checks that follow another node, or a service on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::table::{missing, worst};
+use super::{CatalogToken, Local};
+use crate::rpc::{ReadOptions, Reply};
+use crate::service_definition::CheckDefinition;
+use agent_env::with_jitter;
+use agent_state::{Answer, CheckStatus, Query};
+
+/// Maximum duration of a blocking query.
+const WAIT: Duration = Duration::from_secs(60);
+
+/// The same while ACLs hide the target: a new permission does not end the query.
+const HIDDEN_WAIT: Duration = Duration::from_secs(5);
+
+/// Pause after a failed query, plus a random time of up to the same length.
+const RETRY: Duration = Duration::from_millis(400);
+
+/// Reports the health of the target at each change. It is read with the check's token, or else with the agent's.
+pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &str, service: &str) {
+    let Some(servers) = local.wait_for_servers().await else {
+        return;
+    };
+    let query = Query::NodeInfos {
+        node: Some(node.to_owned()),
+    };
+    loop {
+        let own = local.table().token_of_check(&check.id).cloned();
+        let own = own.filter(|token| *token != CatalogToken::Agent);
+        let mut result = (CheckStatus::Critical, hidden(node, service));
+        let mut watch = None;
+        for token in own.into_iter().chain([CatalogToken::Agent]) {
+            match servers
+                .read(&token, query.clone(), ReadOptions::default())
+                .await
+            {
+                Ok(reply) => {
+                    if let Some(found) = health(&reply, node, service) {
+                        (result, watch) = (found, Some((token, reply.index, WAIT)));
+                        break;
+                    }
+                    watch = Some((token, reply.index, HIDDEN_WAIT));
+                }
+                Err(error) => result.1 = format!("Failed to read the aliased checks: {error}"),
+            }
+        }
+        local.report(check, result.0, &result.1);
+        if let Some((token, min_index, wait)) = watch {
+            let options = ReadOptions {
+                min_index,
+                wait,
+                ..ReadOptions::default()
+            };
+            if servers.read(&token, query.clone(), options).await.is_ok() {
+                continue;
+            }
+        }
+        tokio::time::sleep(with_jitter(RETRY, &*local.inner.env.random)).await;
+    }
+}
+
+/// Status and output of the alias; `None` if ACLs may have hidden its target.
+fn health(reply: &Reply, node: &str, service: &str) -> Option<(CheckStatus, String)> {
+    let Answer::NodeInfos(found) = &reply.answer else {
+        return None;
+    };
+    match found.first() {
+        Some(info) if service.is_empty() || info.services.iter().any(|row| row.id == service) => {
+            let checks = info.checks.iter().map(|check| &**check);
+            Some(worst(checks.filter(|check| {
+                check.service_id == service || check.service_id.is_empty()
+            })))
+        }
+        _ if reply.filtered => None,
+        _ if service.is_empty() => Some((
+            CheckStatus::Critical,
+            format!("Node {node} could not be found"),
+        )),
+        _ => Some(missing(service, node)),
+    }
+}
+
+fn hidden(node: &str, service: &str) -> String {
+    match service {
+        "" => format!("Node {node} cannot be read: the token of this check needs node:read on it"),
+        _ => format!(
+            "Service {service} could not be found on node {node}, or the token of this check lacks node:read or service:read for it"
+        ),
+    }
+}

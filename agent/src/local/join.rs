@@ -1,0 +1,22 @@
+//! Compares two maps in one pass.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+/// Every ID of either map, in order, with its value in each.
+pub(super) fn outer_join<'a, L, R>(
+    left: &'a BTreeMap<String, L>,
+    right: &'a BTreeMap<String, R>,
+) -> impl Iterator<Item = (&'a String, Option<&'a L>, Option<&'a R>)> {
+    let (mut left, mut right) = (left.iter().peekable(), right.iter().peekable());
+    std::iter::from_fn(move || {
+        let order = match (left.peek(), right.peek()) {
+            (Some((one, _)), Some((other, _))) => one.cmp(other),
+            (Some(_), None) => Ordering::Less,
+            (None, _) => Ordering::Greater,
+        };
+        let (left_id, left) = left.next_if(|_| order.is_le()).unzip();
+        let (right_id, right) = right.next_if(|_| order.is_ge()).unzip();
+        Some((left_id.or(right_id)?, left, right))
+    })
+}

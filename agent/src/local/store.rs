@@ -1,0 +1,94 @@
+//! Drives [`Persistence`]: stores the changes of the table, and retries while the disk fails.
+
+use std::time::Duration;
+
+use super::Local;
+use super::persistence::Persistence;
+
+/// How long changes that no request waits for are collected.
+const DELAY: Duration = Duration::from_millis(50);
+
+/// Pause after an error of the disk.
+const RETRY: Duration = Duration::from_secs(1);
+
+impl Local {
+    /// Why the data directory lacks changes of services or checks, if it does.
+    pub fn store_error(&self) -> Option<String> {
+        self.inner.store_error.borrow().clone()
+    }
+
+    /// Makes the data directory equal to the table, or records why that fails.
+    pub(super) async fn store(&self) {
+        let mut persistence = self.inner.persistence.clone().lock_owned().await;
+        let differs = |files: &Persistence| !files.unstored(&self.table()).is_empty();
+        if self.store_error().is_some() || persistence.as_ref().is_some_and(differs) {
+            self.on_disk_thread(move |local| local.store_blocking(&mut persistence))
+                .await;
+        }
+    }
+
+    /// As [`Local::store`], on this thread.
+    pub(super) fn store_blocking(&self, persistence: &mut Option<Persistence>) {
+        let Some(persistence) = persistence else {
+            return;
+        };
+        let unstored = persistence.unstored(&self.table());
+        let error = persistence
+            .store(&unstored)
+            .err()
+            .map(|error| error.to_string());
+        if error == self.store_error() {
+            return;
+        }
+        match &error {
+            Some(error) => {
+                tracing::warn!(target: "agent", "failed to store services and checks in the data directory, will retry: {error}")
+            }
+            None => {
+                tracing::info!(target: "agent", "the data directory has all services and checks again")
+            }
+        }
+        self.inner.store_error.send_replace(error);
+    }
+
+    /// Runs work that uses the disk on a separate thread, so that it does not block requests.
+    pub(super) async fn on_disk_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Local) -> T + Send + 'static,
+    ) -> T {
+        if !self.inner.env.disk.wants_threads() {
+            return work(self);
+        }
+        let local = self.clone();
+        match tokio::task::spawn_blocking(move || work(&local)).await {
+            Ok(done) => done,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime is shutting down, and drops this task, too.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+/// Stores every change until the agent stops, and once more then.
+pub(super) async fn run(local: Local) {
+    let mut version = local.watch();
+    let mut error = local.inner.store_error.subscribe();
+    // A check may have had a result since the table was loaded.
+    version.mark_changed();
+    loop {
+        let due = async {
+            let pause = tokio::select! {
+                biased;
+                _ = version.changed() => DELAY,
+                _ = error.wait_for(Option::is_some) => RETRY,
+            };
+            tokio::time::sleep(pause).await;
+        };
+        let has_stopped = local.inner.stop.run_until_cancelled(due).await.is_none();
+        version.mark_unchanged();
+        local.store().await;
+        if has_stopped {
+            return;
+        }
+    }
+}

@@ -1,0 +1,363 @@
+//! The changes that make the catalog equal to the table. Pure.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::confirmed::{Confirmed, Entry};
+use super::{Cause, Row};
+use crate::local::join::outer_join;
+use crate::local::table::{CatalogToken, LocalCheck, LocalService, Table};
+use agent_state::{Check, CheckStatus, Node, Service};
+
+/// The order of writes. Between two of them, the catalog shows no instance as healthier than it was or will be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Priority {
+    /// The node while the catalog lacks it: the token of a service cannot create it.
+    MissingNode,
+    /// A row that must no longer be listed.
+    Removal,
+    /// A new or worse check of the node, which counts for all its instances.
+    NodeCheck,
+    /// A worse check of an instance that is listed.
+    Failure,
+    /// Everything else.
+    Normal,
+}
+
+/// What a change writes.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Content {
+    Node(Arc<Node>),
+    /// A service with all its checks, or one check.
+    Rows {
+        service: Option<Entry<Service>>,
+        checks: Vec<Entry<Check>>,
+    },
+    Removal,
+}
+
+/// The unit that succeeds or fails as a whole.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Change {
+    pub(super) row: Row,
+    /// The name of the service that the row belongs to; empty for the node.
+    pub(super) service_name: String,
+    pub(super) content: Content,
+    pub(super) priority: Priority,
+    /// Whether the catalog shows an instance as healthier than it is, until this is written.
+    pub(super) is_bad_news: bool,
+    /// The tokens to try, in order. At least one.
+    pub(super) tokens: Vec<CatalogToken>,
+    /// Rows of the catalog that this change overwrites, and that are wrong: they are removed if it is refused.
+    outdates: Vec<Row>,
+}
+
+impl Change {
+    /// Whether the servers would answer both alike. Outputs do not count: one that changes all the time would keep a
+    /// failure from ever reaching its next token.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        let has_same_content = match (&self.content, &other.content) {
+            (
+                Content::Rows { service, checks },
+                Content::Rows {
+                    service: other_service,
+                    checks: other_checks,
+                },
+            ) => {
+                service == other_service
+                    && checks.len() == other_checks.len()
+                    && (checks.iter().zip(other_checks))
+                        .all(|(one, other)| is_same_but_output(&one.row, &other.row))
+            }
+            (one, other) => one == other,
+        };
+        has_same_content && self.tokens == other.tokens && self.outdates == other.outdates
+    }
+
+    /// Number of rows that it writes.
+    pub(super) fn rows(&self) -> usize {
+        match &self.content {
+            Content::Rows { service, checks } => usize::from(service.is_some()) + checks.len(),
+            Content::Node(_) | Content::Removal => 1,
+        }
+    }
+}
+
+/// All changes that do not have to wait for another one. `refused` says why a change was refused with all its tokens.
+pub(super) fn changes(
+    table: &Table,
+    confirmed: &Confirmed,
+    refused: impl Fn(&Change) -> Option<Cause>,
+) -> Vec<Change> {
+    let diff = Diff { table, confirmed };
+    let mut all = Vec::from_iter(diff.node());
+    if is_name_taken(table, confirmed) {
+        return all;
+    }
+    // Services whose checks travel with them, those whose write was refused, and those that keep their old checks for now.
+    let (mut carried, mut stuck, mut changing) =
+        <(BTreeSet<&str>, BTreeSet<&str>, BTreeSet<&str>)>::default();
+    let mut removals = BTreeSet::new();
+    for (id, own, theirs) in outer_join(&table.services, &confirmed.services) {
+        match (own, theirs) {
+            (Some(own), Some(theirs)) if is_same_service(own, theirs) => {}
+            (Some(own), _) => {
+                let change = diff.service(own, theirs);
+                if theirs.is_some() && refused(&change).is_some() {
+                    stuck.insert(id);
+                } else {
+                    carried.insert(id);
+                    changing.insert(id);
+                }
+                all.push(change);
+            }
+            (None, _) => {
+                removals.insert(Row::Service(id.clone()));
+                changing.insert(id);
+            }
+        }
+    }
+    let (mut obsolete, mut is_node_down) = (Vec::new(), false);
+    for (_, own, theirs) in outer_join(&table.checks, &confirmed.checks) {
+        let Some(own) = own else {
+            obsolete.extend(theirs);
+            continue;
+        };
+        let service = own.row.service_id.as_str();
+        if theirs.is_some_and(|theirs| is_same_check(own, theirs)) || carried.contains(service) {
+            continue;
+        }
+        let change = diff.check(own);
+        if stuck.contains(service) && !change.is_bad_news && !diff.is_status_change(own) {
+            continue;
+        }
+        let cause = refused(&change);
+        if change.is_bad_news || cause.is_none() {
+            changing.insert(service);
+        }
+        if change.is_bad_news && own.row.status == CheckStatus::Critical {
+            is_node_down |= service.is_empty() && cause.is_some();
+            // Servers before 0.5.0 let the agent's token remove an instance, but not report it as failed.
+            if !service.is_empty() && cause == Some(Cause::Acl) {
+                removals.insert(Row::Service(service.to_owned()));
+            }
+        }
+        all.push(change);
+    }
+    for change in all.iter().filter(|change| refused(change).is_some()) {
+        removals.extend(change.outdates.iter().cloned());
+    }
+    if is_node_down {
+        // Without the node's critical check, good news would put instances into service.
+        all.retain(|change| change.service_name.is_empty() || change.is_bad_news);
+    }
+    all.extend(removals.into_iter().map(|row| diff.removal(row)));
+    obsolete.retain(|check| !changing.contains(check.row.service_id.as_str()));
+    all.extend(obsolete.into_iter().map(|check| Change {
+        // The end of a critical check is good news, which must not overtake bad news.
+        priority: Priority::Normal,
+        ..diff.removal(Row::Check(check.row.check_id.clone()))
+    }));
+    all
+}
+
+/// Whether the rows under this node's name belong to another node.
+pub(super) fn is_name_taken(table: &Table, confirmed: &Confirmed) -> bool {
+    let owner = confirmed.node.as_ref().and_then(|node| node.id);
+    owner.is_some() && owner != table.node.id
+}
+
+struct Diff<'a> {
+    table: &'a Table,
+    confirmed: &'a Confirmed,
+}
+
+impl Diff<'_> {
+    fn node(&self) -> Option<Change> {
+        let own = &self.table.node;
+        let priority = match &self.confirmed.node {
+            None => Priority::MissingNode,
+            Some(theirs) if is_same_node(own, theirs) => return None,
+            Some(_) => Priority::Normal,
+        };
+        Some(Change {
+            row: Row::Node,
+            service_name: String::new(),
+            content: Content::Node(own.clone()),
+            priority,
+            is_bad_news: false,
+            tokens: vec![CatalogToken::Agent],
+            outdates: Vec::new(),
+        })
+    }
+
+    fn service(&self, own: &LocalService, theirs: Option<&Entry<Service>>) -> Change {
+        let row = Row::Service(own.row.id.clone());
+        let checks = || self.table.checks_of(&own.row.id);
+        let is_replaced = theirs.is_some_and(|theirs| !is_same_instance(&own.row, theirs));
+        let mut outdates: Vec<Row> = checks().filter_map(|check| self.moved(check)).collect();
+        outdates.extend(is_replaced.then(|| row.clone()));
+        let is_bad_news =
+            is_replaced || (theirs.is_some() && checks().any(|check| self.is_worse(check)));
+        Change {
+            row,
+            service_name: own.row.service.clone(),
+            content: Content::Rows {
+                service: Some(own.into()),
+                checks: checks().map(Entry::from).collect(),
+            },
+            priority: if is_bad_news {
+                Priority::Failure
+            } else {
+                Priority::Normal
+            },
+            is_bad_news,
+            tokens: vec![own.token.clone()],
+            outdates,
+        }
+    }
+
+    fn check(&self, own: &LocalCheck) -> Change {
+        let (status, theirs) = (own.row.status, self.listed(own));
+        let is_bad_news = self.is_worse(own);
+        let is_new = theirs.is_none_or(|theirs| !theirs.is_certain);
+        let priority = if own.row.service_id.is_empty() && (is_bad_news || is_new) {
+            Priority::NodeCheck
+        } else if is_bad_news {
+            Priority::Failure
+        } else {
+            Priority::Normal
+        };
+        let mut tokens = self.tokens(own.token.as_ref(), &own.row.service_id);
+        // Good news needs the token of the registration.
+        if status == CheckStatus::Passing || theirs.is_some_and(|theirs| status < theirs.row.status)
+        {
+            tokens.truncate(1);
+        }
+        Change {
+            row: Row::Check(own.row.check_id.clone()),
+            service_name: own.row.service_name.clone(),
+            content: Content::Rows {
+                service: None,
+                checks: vec![own.into()],
+            },
+            priority,
+            is_bad_news,
+            tokens,
+            outdates: Vec::from_iter(self.moved(own)),
+        }
+    }
+
+    /// The removal of a service or check that is confirmed.
+    fn removal(&self, row: Row) -> Change {
+        let is_service = matches!(row, Row::Service(_));
+        let (token, service_id, name) = if is_service {
+            let theirs = &self.confirmed.services[row.id()];
+            (&theirs.token, &theirs.row.id, &theirs.row.service)
+        } else {
+            let theirs = &self.confirmed.checks[row.id()];
+            (
+                &theirs.token,
+                &theirs.row.service_id,
+                &theirs.row.service_name,
+            )
+        };
+        Change {
+            row,
+            service_name: name.clone(),
+            content: Content::Removal,
+            priority: Priority::Removal,
+            is_bad_news: is_service,
+            tokens: self.tokens(token.as_ref(), service_id),
+            outdates: Vec::new(),
+        }
+    }
+
+    /// The token of a row, that of its service, and that of the agent.
+    fn tokens(&self, own: Option<&CatalogToken>, service_id: &str) -> Vec<CatalogToken> {
+        let service = self.table.services.get(service_id).map(|own| &own.token);
+        let tokens = [own, service, Some(&CatalogToken::Agent)];
+        let mut tokens: Vec<_> = tokens.into_iter().flatten().cloned().collect();
+        tokens.dedup();
+        tokens
+    }
+
+    /// The check in the catalog, if it belongs to the same service there.
+    fn listed(&self, own: &LocalCheck) -> Option<&Entry<Check>> {
+        let theirs = self.confirmed.checks.get(&own.row.check_id);
+        theirs.filter(|theirs| theirs.row.service_id == own.row.service_id)
+    }
+
+    /// The check in the catalog, if it belongs to another service there. To overwrite it needs permissions for both.
+    fn moved(&self, own: &LocalCheck) -> Option<Row> {
+        let id = &own.row.check_id;
+        let has_moved = self.confirmed.checks.contains_key(id) && self.listed(own).is_none();
+        has_moved.then(|| Row::Check(id.clone()))
+    }
+
+    fn is_worse(&self, own: &LocalCheck) -> bool {
+        own.row.status
+            > self
+                .listed(own)
+                .map_or(CheckStatus::Passing, |theirs| theirs.row.status)
+    }
+
+    fn is_status_change(&self, own: &LocalCheck) -> bool {
+        self.listed(own)
+            .is_some_and(|theirs| theirs.row.status != own.row.status)
+    }
+}
+
+fn is_same_node(own: &Node, theirs: &Node) -> bool {
+    own.id == theirs.id
+        && own.address == theirs.address
+        && own.tagged_addresses == theirs.tagged_addresses
+        && own.meta == theirs.meta
+}
+
+fn is_same_service(own: &LocalService, theirs: &Entry<Service>) -> bool {
+    theirs.is_certain
+        && own.row == theirs.row
+        && Some(&own.token) == theirs.token.as_ref()
+        && Some(&own.defined_tags) == theirs.defined_tags.as_ref()
+}
+
+/// Whether the catalog's row leads to the registered instance, as far as that is known.
+fn is_same_instance(own: &Service, theirs: &Entry<Service>) -> bool {
+    let row = &theirs.row;
+    own.service == row.service
+        && (!theirs.is_certain || (own.address == row.address && own.port == row.port))
+}
+
+fn is_same_check(own: &LocalCheck, theirs: &Entry<Check>) -> bool {
+    theirs.is_certain
+        && own.token == theirs.token
+        && (own.row == theirs.row
+            || (own.defers_output() && is_same_but_output(&own.row, &theirs.row)))
+}
+
+fn is_same_but_output(one: &Check, other: &Check) -> bool {
+    let Check {
+        check_id,
+        name,
+        status,
+        notes,
+        service_id,
+        service_name,
+        service_tags,
+        kind,
+        interval,
+        timeout,
+        exposed_port,
+        definition,
+        node: _,
+        output: _,
+        create_index: _,
+        modify_index: _,
+    } = one;
+    (check_id, name, status, notes) == (&other.check_id, &other.name, &other.status, &other.notes)
+        && (service_id, service_name) == (&other.service_id, &other.service_name)
+        && (service_tags, kind, interval) == (&other.service_tags, &other.kind, &other.interval)
+        && (timeout, exposed_port, definition)
+            == (&other.timeout, &other.exposed_port, &other.definition)
+}

@@ -1,0 +1,242 @@
+//! Writes that the servers refuse, and reads that ACLs filter.
+
+use super::*;
+use crate::local::{Cause, Row};
+
+const NODE_WRITE: &str = r#"node "n" { policy = "write" }"#;
+
+impl TestTable {
+    /// The agent's token has only `node:write`. Each other token is the name of the service that it may write.
+    fn with_acls() -> Self {
+        let mut test = Self::new();
+        test.table.settings.acl_enabled = true;
+        test.agent_rules = NODE_WRITE;
+        test.sync();
+        test
+    }
+
+    fn put_passing(&mut self, name: &str) {
+        self.put(json!({"Name": name, "Token": name, "Check": {"CheckID": name, "TTL": "1h", "Status": "passing"}}));
+    }
+
+    fn report(&mut self, id: &str, status: CheckStatus) {
+        self.table.heartbeat(id, status, "", self.now, 0).unwrap();
+    }
+
+    fn unsynced(&self) -> Vec<(Row, Cause, bool)> {
+        let rows = self.state.report(&self.table).rows.into_iter();
+        rows.map(|one| (one.row, one.refusal.cause, one.is_bad_news))
+            .collect()
+    }
+
+    fn passing(&self, name: &str) -> usize {
+        let query = Query::ServiceHealth {
+            service: name.into(),
+            tags: Vec::new(),
+            passing: true,
+        };
+        self.store.query(&query).rows()
+    }
+
+    /// Syncs, and checks after each command that the service has no passing instance.
+    fn push_without_serving(&mut self, name: &str) {
+        while let Some(write) = self.next_writes().pop() {
+            self.send(vec![write]);
+            assert_eq!(self.passing(name), 0);
+        }
+    }
+}
+
+#[test]
+fn refused_row_retries_alone() {
+    let mut test = TestTable::new();
+    test.refuse = |command| {
+        format!("{command:?}")
+            .contains("huge")
+            .then_some(Error::RateExceeded)
+    };
+    for name in ["api", "huge", "web"] {
+        test.put_passing(name);
+    }
+    test.sync();
+    assert_eq!(
+        ["api", "huge", "web"].map(|name| test.passing(name)),
+        [1, 0, 1]
+    );
+    assert_eq!(
+        test.unsynced(),
+        [(Row::Service("huge".into()), Cause::Limit, false)]
+    );
+    test.report("web", Critical);
+    assert_eq!((test.push(), test.passing("web")), (1, 0));
+    test.refuse = |_| None;
+    test.now += Duration::from_secs(5);
+    assert_eq!((test.push(), test.unsynced()), (1, vec![]));
+}
+
+#[test]
+fn bad_news_goes_first() {
+    let mut test = TestTable::new();
+    test.put_passing("web");
+    test.sync();
+    test.put_passing("api");
+    test.report("web", Critical);
+    let first = test.next_writes();
+    test.send(first);
+    assert_eq!((test.passing("web"), test.passing("api")), (0, 0));
+}
+
+#[test]
+fn only_good_news_needs_the_token_of_the_registration() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.deleted.push("web");
+    for (reported, listed) in [
+        (Warning, Warning),
+        (Critical, Critical),
+        (Warning, Critical),
+        (Passing, Critical),
+    ] {
+        test.report("web", reported);
+        test.push();
+        assert_eq!(test.in_catalog("web").unwrap().0, listed);
+        assert_eq!(test.unsynced().is_empty(), reported == listed);
+    }
+    test.table.drop_service("web", test.now);
+    test.push();
+    assert_eq!((test.in_catalog("web"), test.unsynced()), (None, vec![]));
+}
+
+#[test]
+fn failure_without_any_permission_is_reported() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    (test.agent_rules, test.deleted) = ("", vec!["web"]);
+    test.report("web", Critical);
+    test.push();
+    assert!(
+        test.unsynced()
+            .contains(&(Row::Check("web".into()), Cause::Acl, true))
+    );
+    test.agent_rules = NODE_WRITE;
+    test.state.retry(|_| true);
+    test.push();
+    assert_eq!(
+        (test.in_catalog("web").unwrap().0, test.unsynced()),
+        (Critical, vec![])
+    );
+}
+
+#[test]
+fn failed_instance_is_removed_where_only_that_is_allowed() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.refuse =
+        |command| matches!(command, Command::Register(_)).then(|| Error::Denied("no".into()));
+    test.report("web", Critical);
+    test.push();
+    assert_eq!(test.passing("web"), 0);
+    assert_eq!(
+        test.unsynced(),
+        [(Row::Service("web".into()), Cause::Acl, false)]
+    );
+}
+
+#[test]
+fn denied_checks_are_written_with_the_new_token_of_their_service() {
+    let mut test = TestTable::with_acls();
+    let web = |token: &str| json!({"Name": "web", "Token": token, "Check": {"TTL": "1h"}});
+    test.put(web("other"));
+    test.check(json!({"Name": "added later", "ServiceID": "web", "TTL": "1h"}));
+    test.push();
+    assert_eq!(test.rows().len(), 0);
+    test.put(web("web"));
+    assert_eq!((test.push(), test.rows().len()), (1, 2));
+}
+
+#[test]
+fn id_gets_a_new_owner_whose_token_cannot_overwrite_it() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.put(json!({"Name": "api", "Token": "api"}));
+    test.push();
+    test.deleted.push("web");
+    test.put(json!({"Name": "api", "Token": "api", "Check": {"CheckID": "web", "TTL": "1m"}}));
+    test.push();
+    test.put(json!({"ID": "web", "Name": "shop", "Token": "shop", "Check": {"TTL": "1m"}}));
+    test.push();
+    let rows = test.rows();
+    let rows: Vec<_> = rows
+        .iter()
+        .map(|row| (&*row.check_id, &*row.service_name))
+        .collect();
+    assert_eq!(rows, [("service:web", "shop"), ("web", "api")]);
+    assert_eq!(test.unsynced(), []);
+}
+
+#[test]
+fn hidden_service_is_removed_after_a_restart() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.table.drop_service("web", test.now);
+    test.state = SyncState::default();
+    assert_eq!((test.sync(), test.passing("web")), (1, 0));
+}
+
+#[test]
+fn filtered_read_does_not_cancel_a_deregistration() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.agent_rules = "";
+    test.table.drop_service("web", test.now);
+    test.sync();
+    assert_eq!(test.passing("web"), 0);
+}
+
+#[test]
+fn critical_instance_never_passes_between_two_writes() {
+    let mut test = TestTable::new();
+    let checks = vec![json!({"TTL": "1h"}); 3];
+    for n in 0..70 {
+        test.put(json!({"Name": "web", "ID": n.to_string(), "Checks": checks}));
+    }
+    test.push_without_serving("web");
+    let replaced = test.definitions(json!({"Name": "web", "ID": "0", "Check": {"TTL": "1h"}}));
+    test.table.put(replaced, true, test.now);
+    test.push_without_serving("web");
+    test.put_passing("api");
+    test.check(json!({"Name": "of the node", "TTL": "1h"}));
+    test.push_without_serving("api");
+    assert_eq!(test.rows().len(), 210);
+}
+
+#[test]
+fn write_of_unknown_outcome_is_undone_without_a_read() {
+    let mut test = TestTable::new();
+    test.sync();
+    test.put_passing("web");
+    let write = test.next_writes().remove(0);
+    test.apply(write.command(&TestTable::own()));
+    test.record(vec![(write, Err(Error::Unknown))]);
+    test.table.drop_service("web", test.now);
+    assert_eq!((test.push(), test.passing("web")), (1, 0));
+}
+
+#[test]
+fn rows_of_another_node_with_this_name_are_left_alone() {
+    let mut test = TestTable::new();
+    test.put_passing("web");
+    test.sync();
+    test.table.drop_service("web", test.now);
+    Arc::make_mut(&mut test.table.node).id = Some(uuid::Uuid::from_u128(2));
+    test.sync();
+    assert_eq!(
+        (test.passing("web"), test.unsynced()),
+        (1, vec![(Row::Node, Cause::Rejected, false)])
+    );
+}

@@ -1,0 +1,191 @@
+//! A restart changes nothing, also after a power loss or with a full disk.
+
+use std::path::Path;
+
+use super::*;
+use agent_env::Keep;
+use agent_state::CheckStatus::{Critical, Passing};
+
+fn with_disk() -> (TestAgent, MemoryDisk) {
+    let (mut agent, disk) = (TestAgent::new(), MemoryDisk::default());
+    agent.env.disk = Arc::new(disk.clone());
+    (agent, disk)
+}
+
+fn write(agent: &TestAgent, path: &str, text: &str) {
+    let (disk, path) = (&*agent.env.disk, Path::new(path));
+    disk.create_dir_all(path.parent().unwrap()).unwrap();
+    agent_env::write_atomic(disk, path, text.as_bytes()).unwrap();
+}
+
+fn stored(definition: Value) -> String {
+    json!({"Version": 1, "Definition": definition}).to_string()
+}
+
+async fn put(local: &Local, definition: Value) {
+    local
+        .register_service(&service(&definition), false)
+        .await
+        .unwrap();
+}
+
+fn status(local: &Local, id: &str) -> CheckStatus {
+    local.check(id).expect("the check").row.status
+}
+
+#[tokio::test]
+async fn checks_from_inside_a_service_stay_kept_removed_or_replaced() {
+    let (agent, disk) = with_disk();
+    let local = agent.restart(&[]).await;
+    for name in ["kept", "removed", "state"] {
+        put(
+            &local,
+            json!({"name": name, "check": {"checkid": name, "ttl": "1h"}}),
+        )
+        .await;
+    }
+    put(&local, json!({"name": "kept", "tags": ["v2"]})).await;
+    let replacement =
+        check(json!({"Name": "state", "ServiceID": "state", "TTL": "1h", "Notes": "new"}));
+    local.register_check(&replacement).await.unwrap();
+    local.heartbeat("kept", Passing, "").await.unwrap();
+    local.deregister_check("removed").await.unwrap();
+    assert_eq!(local.store_error(), None);
+    disk.crash(Keep::Nothing);
+    let local = agent.restart(&[]).await;
+    assert_eq!(ids(&local).1, ["kept", "state"]);
+    assert_eq!(local.check("state").unwrap().row.notes, "new");
+}
+
+#[tokio::test]
+async fn no_power_loss_leaves_a_service_without_its_checks() {
+    let web = json!({"name": "web", "checks": [{"ttl": "1h"}, {"ttl": "1h"}]});
+    for is_of_older_release in [false, true] {
+        let mut seen = BTreeSet::new();
+        for operations in 0..80 {
+            let (agent, disk) = with_disk();
+            register(&agent.restart(&[]).await, "other").await;
+            if is_of_older_release {
+                write(&agent, "/data/services/web", &stored(web.clone()));
+            }
+            disk.cut_power_after(operations);
+            let local = agent.local();
+            if local.open(&[], &[]).await.is_ok()
+                && local.register_service(&service(&web), false).await.is_ok()
+            {
+                local.deregister_service("web").await.unwrap();
+            }
+            disk.crash(Keep::Nothing);
+            let (services, checks) = ids(&agent.restart(&[]).await);
+            seen.insert((services.len(), checks.len()));
+        }
+        assert_eq!(seen, [(1, 0), (2, 2)].into());
+    }
+}
+
+#[tokio::test]
+async fn ttl_that_has_expired_meanwhile_is_critical() {
+    struct Later;
+    impl agent_env::Clock for Later {
+        fn unix_ms(&self) -> u64 {
+            u64::MAX / 2
+        }
+    }
+    let mut agent = TestAgent::new();
+    let web = json!({"name": "web", "check": {"ttl": "1h", "status": "passing"}});
+    put(&agent.restart(&[]).await, web).await;
+    assert_eq!(status(&agent.restart(&[]).await, "service:web"), Passing);
+    agent.env.clock = Arc::new(Later);
+    assert_eq!(status(&agent.restart(&[]).await, "service:web"), Critical);
+}
+
+#[tokio::test]
+async fn check_that_the_agent_runs_keeps_its_status() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    for (initial, last) in [("passing", Critical), ("critical", Passing)] {
+        let agent = TestAgent::new();
+        let files = [
+            json!({"name": "web", "check": {"tcp": address, "interval": "1000h", "status": initial}}),
+        ];
+        let local = agent.restart(&files).await;
+        local.report(&local.check("service:web").unwrap().definition, last, "");
+        local.store().await;
+        assert_eq!(status(&agent.restart(&files).await, "service:web"), last);
+    }
+}
+
+#[tokio::test]
+async fn stored_script_is_critical_and_does_not_run_once_scripts_are_disabled() {
+    let agent = TestAgent::new();
+    let script = json!({"name": "own", "args": ["true"], "interval": "1s", "status": "passing"});
+    write(&agent, "/data/checks/own", &stored(script.clone()));
+    write(
+        &agent,
+        "/data/services/web",
+        &stored(json!({"name": "web", "check": script})),
+    );
+    let local = agent.restart(&[]).await;
+    assert_eq!(
+        ["own", "service:web"].map(|id| status(&local, id)),
+        [Critical; 2]
+    );
+    assert!(local.inner.runners.lock().unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn service_with_a_damaged_check_waits_for_its_repair() {
+    let agent = TestAgent::new();
+    let checks = json!([{"checkid": "a", "ttl": "1h"}, {"checkid": "b", "ttl": "1h"}]);
+    put(
+        &agent.restart(&[]).await,
+        json!({"name": "web", "checks": checks}),
+    )
+    .await;
+    let intact = agent.env.disk.read(Path::new("/data/checks/a")).unwrap();
+    write(&agent, "/data/checks/a", "{");
+    assert_eq!(ids(&agent.restart(&[]).await), (vec![], vec![]));
+    write(&agent, "/data/checks/a", str::from_utf8(&intact).unwrap());
+    assert_eq!(ids(&agent.restart(&[]).await).1, ["a", "b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_disk_takes_bad_news_and_refuses_registrations() {
+    let (agent, disk) = with_disk();
+    let local = agent.restart(&[]).await;
+    local.start(TestServers::new(None));
+    put(
+        &local,
+        json!({"name": "web", "check": {"ttl": "1h", "status": "passing"}}),
+    )
+    .await;
+    register(&local, "gone").await;
+    disk.set_capacity(Some(0));
+    let refused = local
+        .register_service(&service(&json!({"name": "new"})), false)
+        .await;
+    assert!(matches!(refused, Err(Error::Disk { .. })));
+    local
+        .set_maintenance(None, Some("repairs"), "")
+        .await
+        .unwrap();
+    local.heartbeat("service:web", Critical, "").await.unwrap();
+    local.deregister_service("gone").await.unwrap();
+    assert!(local.store_error().is_some());
+
+    let mut crashed = TestAgent::new();
+    crashed.env.disk = Arc::new(disk.copy());
+    let crashed = crashed.restart(&[]).await;
+    assert_eq!(
+        (ids(&crashed), status(&crashed, "service:web")),
+        (ids(&local), Critical)
+    );
+
+    disk.set_capacity(None);
+    let mut error = local.inner.store_error.subscribe();
+    let stored = tokio::time::timeout(Duration::from_secs(2), error.wait_for(Option::is_none));
+    assert!(stored.await.is_ok());
+    let local = agent.restart(&[]).await;
+    assert_eq!(ids(&local).0, ["web"]);
+    assert_eq!(local.check(NODE_MAINTENANCE).unwrap().row.notes, "repairs");
+}

@@ -1,0 +1,193 @@
+//! The catalog follows a client whose tokens are narrow or gone, or `agent status` says why not.
+
+use serde_json::{Value, json};
+use tests::{Cluster, Signal, eventually};
+
+use super::{MANAGEMENT_TOKEN as ROOT, request};
+
+fn acl(settings: &str) -> String {
+    format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {settings} }}"#)
+}
+
+#[track_caller]
+fn put(cluster: &Cluster, agent: &str, path: &str, token: &str, body: &Value) -> Value {
+    let path = format!("/v1/{path}?token={token}");
+    let reply = request(cluster, agent, "PUT", &path, &body.to_string());
+    assert_eq!(reply.status, 200, "{path}: {}", reply.text());
+    serde_json::from_str(&reply.text()).unwrap_or_default()
+}
+
+fn get(cluster: &Cluster, agent: &str, path: &str) -> Value {
+    cluster[agent].json(&format!("/v1/{path}?token={ROOT}"))
+}
+
+/// A token, as its secret and its accessor.
+fn token(cluster: &Cluster, body: &Value) -> [String; 2] {
+    let token = put(cluster, "A", "acl/token", ROOT, body);
+    ["SecretID", "AccessorID"].map(|field| token[field].as_str().unwrap().to_owned())
+}
+
+fn delete_token(cluster: &Cluster, accessor: &str) {
+    let path = format!("/v1/acl/token/{accessor}?token={ROOT}");
+    assert_eq!(request(cluster, "A", "DELETE", &path, "").status, 200);
+}
+
+/// The server A and the client D, with the accessor of D's agent token, which is a node identity.
+fn server_and_client(client_settings: &str) -> (Cluster, String) {
+    let mut cluster = Cluster::new();
+    let server = acl(&format!(
+        r#"tokens {{ initial_management = "{ROOT}" agent = "{ROOT}" }}"#
+    ));
+    cluster["A"].start(&["-server", "-bootstrap", &server]);
+    cluster["A"].wait_for_token(ROOT);
+    let [secret, accessor] = token(
+        &cluster,
+        &json!({"NodeIdentities": [{"NodeName": "D", "Datacenter": "dc1"}]}),
+    );
+    let client = acl(&format!(
+        r#"{client_settings} tokens {{ agent = "{secret}" }}"#
+    ));
+    let a = cluster.address("A");
+    cluster["D"].start(&["-retry-join", &a, &client]);
+    cluster["D"].wait_for_token(ROOT);
+    (cluster, accessor)
+}
+
+#[track_caller]
+fn wait_for_status(cluster: &Cluster, service: &str, wanted: &str) {
+    eventually(&format!("{service} is {wanted}"), || {
+        let checks = get(cluster, "A", &format!("health/checks/{service}"));
+        (checks[0]["Status"] == wanted).then_some(()).ok_or(checks)
+    });
+}
+
+/// Waits until D's problem `not-synced` has this severity, or is gone.
+#[track_caller]
+fn wait_for_problem(cluster: &Cluster, severity: Option<&str>) -> Value {
+    eventually(&format!("not-synced is {severity:?}"), || {
+        let status = get(cluster, "D", "internal/ui/cluster");
+        let mut problems = status["Problems"].as_array().unwrap().iter();
+        let problem = problems
+            .find(|one| one["Kind"] == "not-synced")
+            .cloned()
+            .unwrap_or_default();
+        (problem["Severity"].as_str() == severity)
+            .then_some(problem)
+            .ok_or(status)
+    })
+}
+
+fn web() -> Value {
+    json!({"Name": "web", "Check": {"CheckID": "up", "TTL": "1h", "Status": "passing"}})
+}
+
+#[test]
+fn lost_tokens_show_in_the_status_until_its_remedies_are_followed() {
+    let (cluster, agent_accessor) = server_and_client("");
+    let [secret, accessor] = token(
+        &cluster,
+        &json!({"ServiceIdentities": [{"ServiceName": "web"}]}),
+    );
+    put(&cluster, "D", "agent/service/register", &secret, &web());
+    wait_for_status(&cluster, "web", "passing");
+    delete_token(&cluster, &accessor);
+    delete_token(&cluster, &agent_accessor);
+
+    put(&cluster, "D", "agent/check/fail/up", ROOT, &Value::Null);
+    let problem = wait_for_problem(&cluster, Some("critical"));
+    let flag = format!("-token={ROOT}");
+    let command = problem["Steps"][0]["Command"].as_str().unwrap();
+    let words: Vec<_> = command
+        .split(' ')
+        .skip(1)
+        .chain([flag.as_str(), "-format=json"])
+        .collect();
+    let created: Value = serde_json::from_str(&cluster["D"].cli(&words).success()).unwrap();
+    let secret = created["SecretID"].as_str().unwrap();
+    cluster["D"]
+        .cli(&["acl", "set-agent-token", &flag, "agent", secret])
+        .success();
+    wait_for_status(&cluster, "web", "critical");
+    wait_for_problem(&cluster, None);
+
+    put(&cluster, "D", "agent/check/pass/up", ROOT, &Value::Null);
+    let problem = wait_for_problem(&cluster, Some("warning"));
+    assert!(
+        problem["Remedy"].as_str().unwrap().starts_with("Register"),
+        "{problem}"
+    );
+    let metrics = get(&cluster, "D", "agent/metrics");
+    let mut gauges = metrics["Gauges"].as_array().unwrap().iter();
+    let gauge = gauges.find(|one| {
+        one["Name"]
+            .as_str()
+            .unwrap()
+            .ends_with("agent.unsynced.acl")
+    });
+    assert_eq!(gauge.unwrap()["Value"].as_f64(), Some(1.0));
+    put(&cluster, "D", "agent/service/register", ROOT, &web());
+    wait_for_status(&cluster, "web", "passing");
+    wait_for_problem(&cluster, None);
+}
+
+#[test]
+fn alias_reads_with_its_token_and_takes_nothing_hidden_for_healthy() {
+    let (cluster, _) = server_and_client("");
+    put(&cluster, "A", "agent/service/register", ROOT, &web());
+    put(
+        &cluster,
+        "A",
+        "acl/policy",
+        ROOT,
+        &json!({"Name": "blind", "Rules": r#"service "blind" { policy = "write" }"#}),
+    );
+    let [blind, _] = token(&cluster, &json!({"Policies": [{"Name": "blind"}]}));
+    for (name, token) in [("seeing", ROOT), ("blind", &blind)] {
+        let alias = json!({"AliasNode": "A", "AliasService": "web", "Status": "warning"});
+        put(
+            &cluster,
+            "D",
+            "agent/service/register",
+            token,
+            &json!({"Name": name, "Check": alias}),
+        );
+    }
+    wait_for_status(&cluster, "blind", "critical");
+    wait_for_status(&cluster, "seeing", "passing");
+    put(&cluster, "A", "agent/check/fail/up", ROOT, &Value::Null);
+    wait_for_status(&cluster, "seeing", "critical");
+}
+
+#[test]
+fn report_with_a_cached_token_does_not_wait_for_the_servers() {
+    let (cluster, _) = server_and_client(r#"token_ttl = "1ms""#);
+    put(&cluster, "D", "agent/service/register", ROOT, &web());
+    cluster["A"].signal(Signal::STOP);
+    // Twenty reports take less time than five requests that wait for a server.
+    let start = std::time::Instant::now();
+    for _ in 0..20 {
+        put(&cluster, "D", "agent/check/pass/up", ROOT, &Value::Null);
+        assert!(start.elapsed().as_secs() < 35);
+    }
+}
+
+#[test]
+fn client_that_gets_acls_before_the_servers_applies_its_default_policy() {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    let a = cluster.address("A");
+    for (name, policy, status) in [("D", "allow", 200), ("E", "deny", 403)] {
+        let settings = format!(r#"-hcl=acl {{ enabled = true default_policy = "{policy}" }}"#);
+        cluster[name].start(&["-retry-join", &a, &settings]);
+        cluster[name].wait_for_leader();
+        let reply = request(
+            &cluster,
+            name,
+            "PUT",
+            "/v1/agent/service/register",
+            &web().to_string(),
+        );
+        assert_eq!(reply.status, status, "{policy}");
+    }
+}
