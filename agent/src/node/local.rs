@@ -188,7 +188,7 @@ impl Servers for Node {
                 biased;
                 outcome = own.propose_for_sync(command) => outcome,
                 // A frozen leader never responds, and the sync can repeat any write.
-                () = own.until_leader_changes() => Err(Error::Unknown),
+                () = self.until_leader_changes() => Err(Error::Unknown),
             }
         }
         .boxed()
