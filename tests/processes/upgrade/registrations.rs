@@ -87,8 +87,13 @@ pub(super) fn register_all(client: &Agent) {
 
 /// The services and checks of an agent, without the results of checks that it runs again after a start.
 pub(super) fn registered(client: &Agent) -> Value {
-    let [services, mut checks] =
+    let [mut services, mut checks] =
         ["services", "checks"].map(|what| client.json(&format!("/v1/agent/{what}?token={ROOT}")));
+    // A sidecar gets its virtual IP from the catalog, with the next full sync.
+    for service in services.as_object_mut().expect("a map").values_mut() {
+        let fields = service.as_object_mut().expect("an object");
+        fields.remove("TaggedAddresses");
+    }
     for check in checks.as_object_mut().expect("a map").values_mut() {
         if check["Type"] != "ttl" && check["Type"] != "maintenance" {
             let fields = check.as_object_mut().expect("an object");
