@@ -1,10 +1,11 @@
 //! The HTTP API of a simulated host, and a client that classifies its answers.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use agent::config::Config;
+use agent::dns;
 use agent::http::{self, Build, Parts, Process, Server};
 use agent::metrics::{self, Metrics};
 use agent::node::{Error, Node};
@@ -21,10 +22,16 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Wait time of a blocking query: longer than any run, so that only a change ends it.
 const WAIT: Duration = Duration::from_secs(600);
 
-/// The functions of the agent's process that the API needs. A simulated host has none.
-struct NoProcess;
+/// The functions of the agent's process that the API needs. A simulated host can only reload.
+struct SimProcess {
+    node: Node,
+    edited: EditedConfig,
+}
 
-impl Process for NoProcess {
+/// The configuration that the next reload applies.
+pub(crate) type EditedConfig = Arc<Mutex<Option<Config>>>;
+
+impl Process for SimProcess {
     fn debug_config(&self, _: &http::Settings) -> serde_json::Value {
         serde_json::Value::Null
     }
@@ -34,14 +41,28 @@ impl Process for NoProcess {
     }
 
     fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
+        if let Some(config) = &*self.edited.lock().expect("no user panics") {
+            self.node.reload(config)?;
+        }
         Ok(())
     }
 }
 
-/// Serves the API of a node on the current host, until the host stops.
-pub(crate) async fn serve(node: &Node, env: Env, config: &Config) -> anyhow::Result<()> {
+/// Serves the API and DNS of a node on the current host, until the host stops.
+pub(crate) async fn serve(
+    node: &Node,
+    env: Env,
+    config: &Config,
+    edited: EditedConfig,
+) -> anyhow::Result<()> {
     let listeners = http::bind(&*env.net, &config.http).await?;
     let metrics = Metrics::new(Arc::clone(&env.clock), metrics::Settings::default());
+    if !config.dns.addresses.is_empty() {
+        let bound = dns::bind(&*env.net, &config.dns.addresses).await?;
+        let (settings, shutdown) = (dns::Settings::new(config), CancellationToken::new());
+        let server = dns::Server::new(node.clone(), env.clone(), settings, &metrics, shutdown);
+        tokio::spawn(server.run(bound));
+    }
     let build = Build {
         version: "simulated",
         revision: "",
@@ -52,7 +73,10 @@ pub(crate) async fn serve(node: &Node, env: Env, config: &Config) -> anyhow::Res
         settings: http::Settings::new(config, node.id(), build),
         metrics: Arc::new(metrics),
         env,
-        process: Arc::new(NoProcess),
+        process: Arc::new(SimProcess {
+            node: node.clone(),
+            edited,
+        }),
         shutdown: CancellationToken::new(),
     });
     tokio::spawn(server.run(listeners));

@@ -17,7 +17,7 @@
 //! Where a fork cannot be prevented, each side is checked by itself, and nothing may pass between them
 //! (`cluster/timelines.rs`).
 //!
-//! The scenario `swarm` has other clients and checks, which `swarm.rs` describes.
+//! The scenarios `swarm` and `services` have other clients and checks, which their files describe.
 //!
 //! # Old bugs
 //! `bugs/run`, a part of `make soak`, tests the simulation itself. It builds a copy of the sources with the patches in
@@ -54,6 +54,7 @@ mod process_faults;
 mod rollbacks;
 mod scenarios;
 mod server_info;
+mod services;
 mod swarm;
 mod watchers;
 
@@ -129,6 +130,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         swarm::intact_server_returns_during_election,
     ),
     ("swarm", swarm::swarm),
+    ("services", services::services),
 ];
 
 /// Scenarios that must fail, so they only run as expected failures or by name.

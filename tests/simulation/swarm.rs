@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 use self::faults::Faults;
 use self::losses::Losses;
-use self::plan::{Action, Plan, word};
+use self::plan::{Action, Plan};
 use self::probes::Probes;
 use self::progress::Progress;
 use self::services::Service;
@@ -49,7 +49,8 @@ mod shrink;
 mod snapshots;
 mod topology;
 
-pub(crate) use shrink::shrink;
+pub(crate) use plan::word;
+pub(crate) use shrink::{Failure, MARK, shrink};
 
 /// Environment variable with a plan that replaces the one of the seed.
 const PLAN: &str = "PLAN";

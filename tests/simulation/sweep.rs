@@ -8,10 +8,11 @@ use std::thread;
 
 use rand::SeedableRng as _;
 
-use crate::{Scenario, swarm};
+use crate::{Scenario, services, swarm};
 
 /// Number of seeds for each scenario; `SEEDS` overrides it. `make soak` runs many more.
 const DEFAULT_SEEDS: u64 = 1;
+const DEFAULT_SERVICES_SEEDS: u64 = 20;
 
 /// A scenario that must fail with one of a few seeds.
 #[derive(Clone)]
@@ -70,7 +71,10 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
             return ExitCode::SUCCESS;
         }
         if arguments.iter().any(|a| a == "--shrink") {
-            swarm::shrink(seed);
+            match filters[..] {
+                ["services"] => services::shrink(seed),
+                _ => swarm::shrink(seed),
+            }
             return ExitCode::SUCCESS;
         }
         for (name, scenario) in all.clone().filter(|(name, _)| is_selected(name)) {
@@ -99,6 +103,14 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
             runs_twice: turn.is_multiple_of(10),
         })
     });
+    // Without `SEEDS`, the cheap seeds of `services` get some more.
+    let has_more = number("SEEDS").is_none() && is_selected("services");
+    let more = (first + seeds..first + DEFAULT_SERVICES_SEEDS).filter(|_| has_more);
+    let must_pass = must_pass.chain(more.map(|seed| Job::Seed {
+        name: "services",
+        seed,
+        runs_twice: false,
+    }));
     println!("{} scenarios, {seeds} seeds each", names.len());
     run_jobs(expected.map(Job::ExpectedFailure).chain(must_pass))
 }

@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::ip;
 use super::machines::RaftView;
 use super::runtime::Runtime;
-use crate::api::{self, Client, ReadMode};
+use crate::api::{self, Client, EditedConfig, ReadMode};
 use crate::clients::{self, Shared};
 use crate::host_clock::HostClock;
 use crate::net::{Network, Process, SimNet};
@@ -57,6 +57,7 @@ pub(super) struct Host {
     pub(super) has_lock_holder: Cell<bool>,
     /// Additional members of its JSON configuration.
     pub(super) settings: RefCell<String>,
+    pub(super) edited: EditedConfig,
     pub(super) starts: Cell<u64>,
     pub(super) node: RefCell<Option<Node>>,
     /// Observes its Raft state while it runs as a server.
@@ -112,6 +113,7 @@ impl Host {
             failure: RefCell::default(),
             has_lock_holder: Cell::new(false),
             settings: RefCell::default(),
+            edited: EditedConfig::default(),
             starts: Cell::new(0),
             node: RefCell::default(),
             inspector: RefCell::default(),
@@ -135,7 +137,7 @@ impl Host {
         self.running.get() && self.failure.borrow().is_some()
     }
 
-    fn net(&self, process: Process) -> Arc<SimNet> {
+    pub(super) fn net(&self, process: Process) -> Arc<SimNet> {
         Arc::new(SimNet {
             network: self.net.clone(),
             host: self.address.get(),
@@ -149,7 +151,7 @@ impl Host {
         Client::new(address, self.net(Process::Clients))
     }
 
-    fn config(&self) -> Config {
+    pub(super) fn config(&self) -> Config {
         let settings = format!("{{{}}}", self.settings.borrow());
         let ca = match settings.contains("\"connect\"") {
             true => serde_json::json!({}),
@@ -158,7 +160,7 @@ impl Host {
         // With one datacenter the WAN pool would only duplicate the LAN pool.
         let defaults = format!(
             r#"{{"node_name": "{0}", "bind_addr": "{1}", "client_addr": "{1}", "data_dir": "/data",
-                "connect": {{"ca_config": {ca}}}, "ports": {{"serf_wan": -1}}}}"#,
+                "connect": {{"ca_config": {ca}}}, "ports": {{"serf_wan": -1, "dns": -1}}}}"#,
             self.name.borrow(),
             self.address.get(),
         );
@@ -214,7 +216,7 @@ impl Host {
             simulate_sync_delay(&*env.disk).await;
         }
         let node = node::start(env.clone(), config.clone(), Handle::current()).await?;
-        api::serve(&node, env, &config).await?;
+        api::serve(&node, env, &config, Arc::clone(&self.edited)).await?;
         let client = self.client();
         let mut phase = node.phase();
         *self.node.borrow_mut() = Some(node.clone());

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent::node::Node;
+use agent_env::{MemoryDisk, Net};
 use agent_raft::{Observation, RaftId};
 use uuid::Uuid;
 
 use super::Cluster;
 use super::host::Request;
+use crate::net::Process;
 
 /// The last observed Raft state of a server.
 #[derive(Debug, Clone)]
@@ -78,6 +81,23 @@ impl Cluster {
     /// A new client of the API of a host. It connects over loopback, so faults of the network do not affect it.
     pub(crate) fn client(&self, number: u8) -> agent_client::Client {
         self.hosts[&number].client().0
+    }
+
+    /// The network as the applications on a host see it.
+    pub(crate) fn applications_net(&self, number: u8) -> Arc<dyn Net> {
+        self.hosts[&number].net(Process::Clients)
+    }
+
+    /// The disk of a host.
+    pub(crate) fn disk(&self, number: u8) -> MemoryDisk {
+        self.hosts[&number].disk()
+    }
+
+    /// Replaces the settings of a running host, for its next reload.
+    pub(crate) fn edit_settings(&self, number: u8, settings: &str) {
+        let host = &self.hosts[&number];
+        host.settings.replace(settings.to_owned());
+        *host.edited.lock().expect("no user panics") = Some(host.config());
     }
 
     /// Runs a task in the process of a host.

@@ -101,7 +101,7 @@ pub(super) enum Target {
 }
 
 /// The name of a unit variant.
-pub(super) fn word(variant: impl Serialize) -> String {
+pub(crate) fn word(variant: impl Serialize) -> String {
     match serde_json::to_value(variant) {
         Ok(Value::String(name)) => name,
         other => panic!("not a unit variant: {other:?}"),

@@ -10,7 +10,7 @@ use super::topology::Formation;
 use super::{PLAN, plan_of};
 
 /// Precedes the name of the broken rule in the message of a failure.
-pub(super) const MARK: &str = "broken: ";
+pub(crate) const MARK: &str = "broken: ";
 
 /// Durations below this are not halved.
 const DURATION_MIN: Duration = Duration::from_secs(8);
@@ -20,10 +20,10 @@ const DURATION_MIN: Duration = Duration::from_secs(8);
 static SHRUNK: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// How a run has failed.
-struct Failure {
+pub(crate) struct Failure {
     /// The broken rule, or the place of another panic.
-    kind: String,
-    output: String,
+    pub(crate) kind: String,
+    pub(crate) output: String,
 }
 
 /// Prints the shortest plan that fails as the one of `seed` does, and how to run it.
@@ -85,19 +85,26 @@ fn simpler(plan: &Plan) -> Vec<Plan> {
 }
 
 fn run(seed: u64, plan: &Plan) -> Option<Failure> {
-    let output = Command::new(std::env::current_exe().expect("this program has a path"))
-        .arg("swarm")
-        .env("SEED", seed.to_string())
-        .env(PLAN, plan.to_string())
-        .env("RUST_BACKTRACE", "0")
-        .output()
-        .expect("this program can be started");
-    if output.status.success() {
-        return None;
+    Failure::of("swarm", seed, (PLAN, plan.to_string()))
+}
+
+impl Failure {
+    /// Runs a seed in another process, with an environment variable. `None` if it passes.
+    pub(crate) fn of(scenario: &str, seed: u64, variable: (&str, String)) -> Option<Self> {
+        let output = Command::new(std::env::current_exe().expect("this program has a path"))
+            .arg(scenario)
+            .env("SEED", seed.to_string())
+            .envs([variable])
+            .env("RUST_BACKTRACE", "0")
+            .output()
+            .expect("this program can be started");
+        if output.status.success() {
+            return None;
+        }
+        let output = String::from_utf8_lossy(&output.stderr).into_owned();
+        let after = |mark: &str| output.split_once(mark)?.1.split_whitespace().next();
+        let kind = after(MARK).or_else(|| after("panicked at "));
+        let kind = kind.unwrap_or_default().to_owned();
+        Some(Self { kind, output })
     }
-    let output = String::from_utf8_lossy(&output.stderr).into_owned();
-    let after = |mark: &str| output.split_once(mark)?.1.split_whitespace().next();
-    let kind = after(MARK).or_else(|| after("panicked at "));
-    let kind = kind.unwrap_or_default().to_owned();
-    Some(Failure { kind, output })
 }

@@ -1,0 +1,294 @@
+//! What one agent was told, and so must have. Pure.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use agent_state::CheckStatus::{self, Critical, Passing};
+
+use super::definitions::{Check, Files, Id, Kind, Service, TCP_INTERVAL};
+use super::obstacles::Token;
+use super::plan::Call;
+use super::view::{CheckRow, Health, ServiceRow, View};
+
+/// The time within which something happens at the agent.
+pub(super) type Span = Range<Duration>;
+
+#[derive(Clone, Default)]
+pub(super) struct Model {
+    pub(super) services: BTreeMap<Id, (Service, Source)>,
+    pub(super) checks: BTreeMap<String, ToldCheck>,
+    meta: u16,
+    is_port_open: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    Api,
+    File,
+}
+
+#[derive(Clone)]
+pub(super) struct ToldCheck {
+    pub(super) definition: Check,
+    pub(super) source: Source,
+    health: Health,
+    /// When the TTL expires or the next probe runs, and the status from then on.
+    next: (Span, CheckStatus),
+}
+
+impl Model {
+    /// Applies a call, and returns the status of its response.
+    pub(super) fn call(&mut self, call: &Call, at: &Span) -> u16 {
+        let lacks = |id: Id| !id.is_empty() && !self.services.contains_key(id);
+        match call {
+            Call::Register(service) | Call::Replace(service) => {
+                if matches!(call, Call::Replace(_)) {
+                    self.checks.retain(|id, old| {
+                        old.definition.service != service.id
+                            || old.definition.kind == Kind::Maintenance
+                            || service.checks.iter().any(|new| new.id == *id)
+                    });
+                }
+                self.services
+                    .insert(service.id, (service.clone(), Source::Api));
+                for check in &service.checks {
+                    self.put_check(check, Source::Api, at);
+                }
+            }
+            Call::Deregister(id)
+            | Call::BeginMaintenance(id, _)
+            | Call::EndMaintenance(id)
+            | Call::RegisterCheck(Check { service: id, .. })
+                if lacks(id) =>
+            {
+                return 404;
+            }
+            Call::Deregister(id) => {
+                self.services.remove(id);
+                self.remove_orphans();
+            }
+            Call::RegisterCheck(check) => self.put_check(check, Source::Api, at),
+            Call::DeregisterCheck(id) => return self.checks.remove(*id).map_or(404, |_| 200),
+            Call::Report(id, status) => {
+                let Some(check) = self.checks.get_mut(*id) else {
+                    return 404;
+                };
+                if !matches!(check.definition.kind, Kind::Ttl(_)) {
+                    return 500;
+                }
+                check.health = Health::exactly(*status);
+                check.next = next(check.definition.kind, self.is_port_open, at);
+            }
+            Call::BeginMaintenance(service, token) => {
+                let check = Check {
+                    id: maintenance_id(service),
+                    service,
+                    version: 0,
+                    kind: Kind::Maintenance,
+                    initial: Critical,
+                    token: service.is_empty().then_some(*token),
+                };
+                if !self.checks.contains_key(&check.id) {
+                    self.put_check(&check, Source::Api, at);
+                }
+            }
+            Call::EndMaintenance(service) => drop(self.checks.remove(&maintenance_id(service))),
+        }
+        200
+    }
+
+    /// Tells the files again. They replace definitions from the API, and what has left them is removed.
+    pub(super) fn reload(&mut self, files: &Files, at: &Span) {
+        self.meta = files.meta;
+        self.services.retain(|_, old| old.1 == Source::Api);
+        for service in &files.services {
+            self.services
+                .insert(service.id, (service.clone(), Source::File));
+        }
+        self.checks.retain(|id, old| {
+            old.source == Source::Api || files.all_checks().any(|new| new.id == *id)
+        });
+        let before = self.checks.clone();
+        self.remove_orphans();
+        for check in files.all_checks() {
+            let old = before.get(&check.id);
+            if old.is_some_and(|old| old.source == Source::File && old.definition == *check) {
+                continue;
+            }
+            self.put_check(check, Source::File, at);
+            // A check whose former service leaves may count as new or as replaced.
+            if let Some((new, old)) = self.checks.get_mut(&check.id).zip(old) {
+                new.health = new.health.or(old.health(at));
+            }
+        }
+    }
+
+    /// A start of the agent: a reload, after which a probed check may be critical until its first result.
+    pub(super) fn start(&mut self, files: &Files, at: &Span) {
+        let before = self.checks.clone();
+        self.reload(files, at);
+        self.set_port(self.is_port_open, at);
+        for (id, check) in &mut self.checks {
+            if check.definition.kind == Kind::Tcp {
+                check.health.worst = Critical;
+            }
+            // No rule says whether a check that was edited meanwhile inherits status and deadline.
+            let edited = before.get(id);
+            let edited = edited.filter(|old| old.definition != check.definition);
+            if let Some(old) = edited {
+                check.health = check.health.or(Health::exactly(check.definition.initial));
+                check.next.0.start = check.next.0.start.min(old.next.0.start);
+            }
+        }
+    }
+
+    pub(super) fn set_port(&mut self, is_open: bool, at: &Span) {
+        self.is_port_open = is_open;
+        for check in self.checks.values_mut() {
+            if check.definition.kind == Kind::Tcp {
+                check.health = check.health(at);
+                check.next = next(Kind::Tcp, is_open, at);
+            }
+        }
+    }
+
+    /// Lets TTLs of up to `ttl_max` expire early: a power loss may lose their last report, and a clock may jump.
+    pub(super) fn allow_early_expiry(&mut self, ttl_max: Duration) {
+        for check in self.checks.values_mut() {
+            if matches!(check.definition.kind, Kind::Ttl(ttl) if ttl <= ttl_max) {
+                check.next.0.start = Duration::ZERO;
+            }
+        }
+    }
+
+    /// After a crash with changes that were not stored, takes each row from the state in which it is as the agent shows
+    /// it. A row that matches no state stays, so that the next comparison fails.
+    pub(super) fn adopt(&mut self, earlier: &[Self], seen: &View) {
+        for state in earlier {
+            self.services
+                .retain(|id, _| state.services.contains_key(id) || seen.services.contains_key(*id));
+            self.checks
+                .retain(|id, _| state.checks.contains_key(id) || seen.checks.contains_key(id));
+            for (id, old) in &state.services {
+                if seen.services.get(*id).map(|row| row.version) == Some(old.0.version) {
+                    self.services.insert(id, old.clone());
+                }
+            }
+            for (id, old) in &state.checks {
+                if seen.checks.get(id).map(|row| row.version) != Some(old.definition.version) {
+                    continue;
+                }
+                let mut check = old.clone();
+                let new = self.checks.get(id);
+                if let Some(new) = new.filter(|new| new.definition == old.definition) {
+                    let (one, other) = (&old.next.0, &new.next.0);
+                    check.health = old.health.or(new.health);
+                    check.next.0 = one.start.min(other.start)..one.end.max(other.end);
+                }
+                self.checks.insert(id.clone(), check);
+            }
+        }
+        self.remove_orphans();
+    }
+
+    /// The rows that the agent has. `remote` gives the health of a remote alias from its target and its token.
+    pub(super) fn view(&self, at: &Span, remote: &dyn Fn(Id, Token) -> Health) -> View {
+        let direct = |check: &ToldCheck| match check.definition.kind {
+            Kind::RemoteAlias(target) => remote(target, self.token_of(&check.definition)),
+            _ => check.health(at),
+        };
+        let services = self.services.values().map(|(service, _)| {
+            let (name, version) = (service.name.to_owned(), service.version);
+            (service.id.to_owned(), ServiceRow { name, version })
+        });
+        let checks = self.checks.iter().map(|(id, check)| {
+            let row = CheckRow {
+                service: check.definition.service.to_owned(),
+                service_name: self.name_of(check.definition.service).to_owned(),
+                version: check.definition.version,
+                health: match check.definition.kind {
+                    Kind::Alias(target) => self.aliased(target, &direct, &mut Vec::new()),
+                    _ => direct(check),
+                },
+            };
+            (id.clone(), row)
+        });
+        View {
+            services: services.collect(),
+            checks: checks.collect(),
+            meta: Some(self.meta),
+            is_failed: false,
+        }
+    }
+
+    pub(super) fn token_of(&self, check: &Check) -> Token {
+        let of_service = || self.services[check.service].0.token;
+        check.token.unwrap_or_else(of_service)
+    }
+
+    /// The name of a service; empty for the node.
+    pub(super) fn name_of(&self, id: &str) -> &'static str {
+        self.services.get(id).map_or("", |told| told.0.name)
+    }
+
+    /// The worst of the checks of a service and of the node, through chains and cycles of aliases.
+    fn aliased(&self, id: Id, direct: &dyn Fn(&ToldCheck) -> Health, met: &mut Vec<Id>) -> Health {
+        if !self.services.contains_key(id) {
+            return Health::exactly(Critical);
+        }
+        met.push(id);
+        let checks = self.checks.values();
+        let checks = checks.filter(|check| ["", id].contains(&check.definition.service));
+        Health::worst_of(checks.map(|check| match check.definition.kind {
+            Kind::Alias(target) if met.contains(&target) => Health::exactly(Passing),
+            Kind::Alias(target) => self.aliased(target, direct, met),
+            _ => direct(check),
+        }))
+    }
+
+    /// A replaced check keeps its status.
+    fn put_check(&mut self, check: &Check, source: Source, at: &Span) {
+        let old = self.checks.get(&check.id);
+        let told = ToldCheck {
+            definition: check.clone(),
+            source,
+            health: old.map_or(Health::exactly(check.initial), |old| old.health(at)),
+            next: next(check.kind, self.is_port_open, at),
+        };
+        self.checks.insert(check.id.clone(), told);
+    }
+
+    fn remove_orphans(&mut self) {
+        let exists = |id: Id| id.is_empty() || self.services.contains_key(id);
+        self.checks
+            .retain(|_, check| exists(check.definition.service));
+    }
+}
+
+impl ToldCheck {
+    fn health(&self, at: &Span) -> Health {
+        let (change, after) = (&self.next.0, Health::exactly(self.next.1));
+        match self.definition.kind {
+            Kind::Alias(_) | Kind::RemoteAlias(_) => Health::ANY,
+            _ if at.end < change.start => self.health,
+            _ if at.start > change.end => after,
+            _ => self.health.or(after),
+        }
+    }
+}
+
+fn next(kind: Kind, is_port_open: bool, at: &Span) -> (Span, CheckStatus) {
+    match kind {
+        Kind::Ttl(ttl) => (at.start + ttl..at.end + ttl, Critical),
+        Kind::Tcp if is_port_open => (at.start..at.end + TCP_INTERVAL, Passing),
+        _ => (at.start..at.end + TCP_INTERVAL, Critical),
+    }
+}
+
+fn maintenance_id(service: &str) -> String {
+    match service {
+        "" => "_node_maintenance".to_owned(),
+        id => format!("_service_maintenance:{id}"),
+    }
+}

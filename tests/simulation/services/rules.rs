@@ -1,0 +1,167 @@
+//! Rules 16 to 18: which differences between an agent and the catalog must end, and which changes may never show. Pure.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use agent_state::CheckStatus::Passing;
+
+use super::Broken;
+use super::definitions::LARGE;
+use super::model::Model;
+use super::obstacles::{Obstacles, Quota, Token};
+use super::view::{Health, Row, View};
+
+/// An agent that reaches a working cluster.
+pub(super) struct Situation<'a> {
+    pub(super) host: u8,
+    pub(super) agent_token: Token,
+    pub(super) model: &'a Model,
+    pub(super) wanted: &'a View,
+    pub(super) catalog: &'a View,
+    pub(super) obstacles: &'a Obstacles,
+}
+
+impl Situation<'_> {
+    /// The rule that is broken if this row stays different; `None` if the servers may refuse it.
+    pub(super) fn duty(&self, row: &Row) -> Option<Broken> {
+        let has_agent_token = self.obstacles.may_write(self.agent_token, "");
+        if self.is_bad_news(row) && (has_agent_token || self.is_result_with_right(row)) {
+            return Some(Broken::LateBadNews);
+        }
+        (has_agent_token && self.is_accepted(row)).then_some(Broken::LateGoodNews)
+    }
+
+    fn is_bad_news(&self, row: &Row) -> bool {
+        match row {
+            Row::Node => false,
+            Row::Service(id) => !self.wanted.services.contains_key(id),
+            Row::Check(id) => match (self.wanted.checks.get(id), self.catalog.checks.get(id)) {
+                (Some(new), Some(old)) if new.service == old.service => {
+                    new.health.best > old.health.best
+                }
+                (Some(new), _) => new.health.best > Passing && self.is_listed(&new.service),
+                // It may wait for a refused registration that replaces it.
+                (None, Some(old)) => !self.is_service_refused(&old.service),
+                (None, None) => false,
+            },
+        }
+    }
+
+    /// Whether only the status of a check differs, and its own token may write that.
+    fn is_result_with_right(&self, row: &Row) -> bool {
+        let Row::Check(id) = row else {
+            return false;
+        };
+        let both = self.wanted.checks.get(id).zip(self.catalog.checks.get(id));
+        both.is_some_and(|(new, old)| {
+            let token = self.model.token_of(&self.model.checks[id].definition);
+            new.has_definition_of(old) && self.obstacles.may_write(token, &new.service_name)
+        })
+    }
+
+    /// Whether the servers must accept this row as the agent has it.
+    pub(super) fn is_accepted(&self, row: &Row) -> bool {
+        let may_write_node = self.obstacles.accepts(self.host, self.agent_token, "");
+        match row {
+            Row::Node => may_write_node,
+            _ if !may_write_node && !self.is_listed("") => false,
+            Row::Service(id) => !self.is_service_refused(id),
+            Row::Check(id) => self.wanted.checks.get(id).is_some_and(|new| {
+                self.accepts_check(id) && !self.is_service_refused(&new.service)
+            }),
+        }
+    }
+
+    /// Whether a service has to be written, and the servers may refuse it or a check that travels with it.
+    fn is_service_refused(&self, id: &str) -> bool {
+        let Some((service, _)) = self.model.services.get(id) else {
+            return false;
+        };
+        self.wanted.services.get(id) != self.catalog.services.get(id)
+            && ((self.obstacles.quota == Quota::Full && id == LARGE)
+                || !(self.obstacles).accepts(self.host, service.token, service.name)
+                || !(self.wanted.checks_of(id).iter()).all(|id| self.accepts_check(id)))
+    }
+
+    fn accepts_check(&self, id: &str) -> bool {
+        let check = &self.model.checks[id].definition;
+        let name = self.model.name_of(check.service);
+        self.obstacles
+            .accepts(self.host, self.model.token_of(check), name)
+    }
+
+    fn is_listed(&self, service: &str) -> bool {
+        match service {
+            "" => self.catalog.meta.is_some(),
+            id => self.catalog.services.contains_key(id),
+        }
+    }
+}
+
+/// What an agent has had since the catalog and the watchers last caught up with it.
+#[derive(Default)]
+pub(super) struct Recent {
+    /// Each with the time at which it ended.
+    views: Vec<(View, Duration)>,
+    /// Rows for which it has had a token with the right, and when last.
+    permitted: BTreeMap<Row, Duration>,
+}
+
+impl Recent {
+    pub(super) fn note(&mut self, now: Duration, model: &Model, obstacles: &Obstacles) {
+        let view = model.view(&(now..now), &|_, _| Health::ANY);
+        if let Some(last) = self.views.last_mut() {
+            last.1 = now;
+        }
+        if self.views.last().is_none_or(|last| last.0 != view) {
+            self.views.push((view, now));
+        }
+        for (service, _) in model.services.values() {
+            if obstacles.may_write(service.token, service.name) {
+                self.permitted
+                    .insert(Row::Service(service.id.to_owned()), now);
+            }
+        }
+        for (id, told) in &model.checks {
+            let check = &told.definition;
+            if obstacles.may_write(model.token_of(check), model.name_of(check.service)) {
+                self.permitted.insert(Row::Check(id.clone()), now);
+            }
+        }
+    }
+
+    pub(super) fn forget(&mut self, before: Duration) {
+        self.views.retain(|(_, until)| *until >= before);
+        self.permitted.retain(|_, until| *until >= before);
+    }
+
+    /// Checks two consecutive answers of a blocking query.
+    pub(super) fn check_change(&self, old: &View, new: &View) -> Result<(), (Broken, String)> {
+        let is_permitted = |id: &str| self.permitted.contains_key(&Row::Service(id.to_owned()));
+        for (id, row) in &new.services {
+            let views = self.views.iter().map(|(view, _)| view);
+            let mut views = views.filter(|view| view.services.contains_key(id));
+            let (checks, is_new) = (new.checks_of(id), old.services.get(id) != Some(row));
+            if is_new && !is_permitted(id) {
+                return Err((Broken::NoRight, format!("{id} is registered")));
+            }
+            let is_complete = |view: &View| view.checks_of(id).is_subset(&checks);
+            if is_new && !views.clone().any(is_complete) {
+                return Err((Broken::WithoutChecks, format!("{id} lacks a check")));
+            }
+            if new.may_serve(id) && !old.may_serve(id) && !views.any(|view| view.may_serve(id)) {
+                return Err((Broken::DeadServed, format!("{id} becomes healthy")));
+            }
+        }
+        for (id, row) in &new.checks {
+            let before = old.checks.get(id).filter(|old| old.has_definition_of(row));
+            if before.is_some_and(|old| row.health.best == Passing && old.health != row.health)
+                && !self.permitted.contains_key(&Row::Check(id.clone()))
+                && !is_permitted(&row.service)
+            {
+                return Err((Broken::NoRight, format!("{id} passes")));
+            }
+        }
+        Ok(())
+    }
+}
