@@ -96,7 +96,9 @@ fn known_differences_are_on_the_compatibility_page() {
     let page = page("reference/compatibility.md");
     let mut known: Vec<Known> = known_everywhere().expect("a valid table");
     let groups = groups().expect("valid tables").into_iter();
-    let groups = groups.map(|(_, group)| group).chain([random::group(1)]);
+    let groups = groups
+        .map(|(_, group)| group)
+        .chain(random::GROUPS.map(|(_, draw)| draw(1)));
     for group in groups {
         known.extend(group.known);
         let of_requests = group.requests.into_iter().flat_map(|one| one.known);

@@ -1,7 +1,7 @@
 //! Asks a Consul and this project's agent the same, and prints where their answers differ.
 //!
-//! `make compare CONSUL=/usr/bin/consul` runs it, with `GROUP="kv sessions"` only these files of `requests`. The group `random`
-//! has no file: `SEED` repeats it. The exit code is 1 if there are differences that the tables do not list.
+//! `make compare CONSUL=/usr/bin/consul` runs it, with `GROUP="kv sessions"` only these files of `requests`. The groups `random`
+//! and `random-agent` have no file: `SEED` repeats them. The exit code is 1 if there are differences that the tables do not list.
 
 mod answer;
 #[cfg(test)]
@@ -15,6 +15,8 @@ mod table;
 
 use std::path::Path;
 use std::process::ExitCode;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use tests::{AddressBlock, binary, seed};
 
@@ -24,6 +26,9 @@ use table::{Group, Known, Reason, Request, Version};
 
 /// Writes that are printed before a difference of the group that ends early.
 const SHOWN_BEFORE: usize = 10;
+
+/// How long answers may differ that converge. Consul updates some alias checks only once a minute.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(70);
 
 fn main() -> ExitCode {
     let Some(consul) = std::env::var_os("CONSUL").filter(|path| !path.is_empty()) else {
@@ -59,11 +64,11 @@ fn compare(consul: &Path, chosen: &[String]) -> Result<usize, String> {
     let everywhere = table::known_everywhere()?;
     let mut groups = table::groups()?;
     let is_chosen = |name: &str| chosen.is_empty() || chosen.iter().any(|one| one == name);
-    let random = match is_chosen(random::NAME) {
-        true => random::group(seed()),
-        false => Group::default(),
-    };
-    groups.push((random::NAME.to_owned(), random));
+    let mut drawn = None;
+    for (name, draw) in random::GROUPS {
+        let group = is_chosen(name).then(|| draw(*drawn.get_or_insert_with(seed)));
+        groups.push((name.to_owned(), group.unwrap_or_default()));
+    }
     if let Some(unknown) = chosen
         .iter()
         .find(|name| groups.iter().all(|(of, _)| of != *name))
@@ -124,7 +129,17 @@ fn compare_group(
         if is_foreign || request.since.is_some_and(|since| version < since) {
             continue;
         }
-        let (consul, agent) = (consul.answer(request), agent.answer(request));
+        let known: [&[Known]; 3] = [everywhere, &group.known, &request.known];
+        let is_unknown = |difference: &Difference| counts(difference, request, &known, version);
+        let started = Instant::now();
+        let (consul, agent) = loop {
+            let (consul, agent) = (consul.answer(request), agent.answer(request));
+            let may_converge = request.converges && started.elapsed() < CONVERGENCE_TIMEOUT;
+            if !may_converge || !Answer::differences(&consul, &agent).iter().any(is_unknown) {
+                break (consul, agent);
+            }
+            sleep(Duration::from_millis(100));
+        };
         if request.any_refusal && consul.is_error() && agent.is_error() {
             continue;
         }
@@ -136,10 +151,7 @@ fn compare_group(
                 request.method, request.path
             );
         }
-        found.retain(|difference| {
-            let known: [&[Known]; 3] = [everywhere, &group.known, &request.known];
-            counts(difference, request, &known, version)
-        });
+        found.retain(is_unknown);
         if !found.is_empty() {
             println!("\n  {} {}", request.method, request.path);
             if !request.body.is_empty() {

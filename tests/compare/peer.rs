@@ -19,6 +19,10 @@ use crate::table::{ROOT, Request};
 /// Name of both nodes.
 const NODE: &str = "n";
 
+/// The configuration files: of the settings, and of services and checks.
+const SETTINGS: &str = "agent.json";
+const DEFINITIONS: &str = "agent-definitions.json";
+
 /// How long a request with `until` is repeated.
 const UNTIL_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -34,7 +38,10 @@ pub(crate) struct Peer {
     pub(crate) identity: Identity,
     /// Values for `{NAME}`.
     kept: BTreeMap<String, String>,
-    _process: Process,
+    /// The agent's own binary, and its name in logs.
+    daemon: (PathBuf, String),
+    /// `None` during a restart.
+    process: Option<Process>,
 }
 
 impl Peer {
@@ -47,30 +54,15 @@ impl Peer {
         settings: &Map<String, Value>,
     ) -> Self {
         fs::create_dir(&folder).expect("a new folder");
-        let file = folder.join("agent.json");
+        let file = folder.join(SETTINGS);
         let mut config = configuration(&ip.to_string(), &folder.join("data"));
         config.extend(settings.clone());
         fs::write(&file, Value::Object(config).to_string()).expect("a file in a temporary folder");
-        let mut command = Command::new(program);
-        command
-            .env_clear()
-            .args(["agent", "-config-file"])
-            .arg(file);
-        let process = Process::start(name, command);
+        write_definitions(&folder, "{}");
         let http = Http {
             address: SocketAddr::from((ip, 8500)),
         };
-        let node = eventually(&format!("{name} is in its catalog"), || {
-            assert!(process.is_running(), "{name} has exited");
-            let path = format!("/v1/health/service/consul?passing&token={ROOT}");
-            let reply = http.get(&path).map_err(|e| e.to_string())?;
-            // The leader adds the node first, and the agent its addresses and metadata later.
-            let is_complete =
-                reply.status == 200 && reply.text().contains("consul-network-segment");
-            is_complete
-                .then(|| reply.json())
-                .ok_or_else(|| reply.text())
-        });
+        let (process, node) = launch(name, program, &folder, http);
         let version = node[0]["Service"]["Meta"]["version"].as_str();
         let kept = [("ip", ip.to_string()), ("root", ROOT.to_owned())];
         Self {
@@ -83,7 +75,8 @@ impl Peer {
                 version: version.expect("servers show their version").to_owned(),
             },
             kept: kept.map(|(name, value)| (name.to_owned(), value)).into(),
-            _process: process,
+            daemon: (program.to_owned(), name.to_owned()),
+            process: Some(process),
         }
     }
 
@@ -108,7 +101,7 @@ impl Peer {
     }
 
     /// Sends a request once. Returns the text of its answer, too.
-    fn ask(&self, request: &Request) -> (String, Answer) {
+    fn ask(&mut self, request: &Request) -> (String, Answer) {
         let (path, body) = (self.fill(&request.path), self.fill(&request.body));
         let unordered = request.unordered;
         match request.method.as_str() {
@@ -138,6 +131,24 @@ impl Peer {
                 // The words differ: whether the file is accepted counts.
                 let answer = Answer::without_headers(code(&output), Value::Null, unordered);
                 (String::new(), answer)
+            }
+            "RELOAD" => {
+                write_definitions(&self.folder, &body);
+                let output = self.run(["reload"].into_iter(), "");
+                (
+                    String::new(),
+                    Answer::without_headers(code(&output), Value::Null, unordered),
+                )
+            }
+            "RESTART" => {
+                self.process.take().expect("a running agent").kill();
+                write_definitions(&self.folder, &body);
+                let (program, name) = &self.daemon;
+                self.process = Some(launch(name, program, &self.folder, self.http).0);
+                (
+                    String::new(),
+                    Answer::without_headers(0, Value::Null, unordered),
+                )
             }
             method => {
                 let reply = self.http.request(method, &path, body.as_bytes());
@@ -194,6 +205,31 @@ impl Peer {
             text.replace(&format!("{{{name}}}"), value)
         })
     }
+}
+
+fn write_definitions(folder: &Path, text: &str) {
+    fs::write(folder.join(DEFINITIONS), text).expect("a file in a temporary folder");
+}
+
+/// Starts a server with the files in `folder`. Returns it with its entry in its catalog, once that is complete.
+fn launch(name: &str, program: &Path, folder: &Path, http: Http) -> (Process, Value) {
+    let mut command = Command::new(program);
+    command.env_clear().arg("agent");
+    for file in [SETTINGS, DEFINITIONS] {
+        command.arg("-config-file").arg(folder.join(file));
+    }
+    let process = Process::start(name, command);
+    let node = eventually(&format!("{name} is in its catalog"), || {
+        assert!(process.is_running(), "{name} has exited");
+        let path = format!("/v1/health/service/consul?token={ROOT}");
+        let reply = http.get(&path).map_err(|e| e.to_string())?;
+        // The leader adds the node first, and the agent its addresses and metadata later.
+        let is_complete = reply.status == 200 && reply.text().contains("consul-network-segment");
+        is_complete
+            .then(|| reply.json())
+            .ok_or_else(|| reply.text())
+    });
+    (process, node)
 }
 
 /// The exit code. A program that a signal has ended has none.

@@ -9,9 +9,13 @@ use serde_json::{Map, Value, json};
 use crate::table::{Group, Known, ROOT, Reason, Request, with_acls};
 
 mod entries;
+mod local;
 
-/// Name of the group.
-pub(crate) const NAME: &str = "random";
+/// Makes the group of a seed.
+type Draw = fn(u64) -> Group;
+
+/// The random groups, by name.
+pub(crate) const GROUPS: [(&str, Draw); 2] = [("random", group), ("random-agent", local::group)];
 
 const CHANGES: usize = 400;
 const SERVICES: [&str; 5] = ["web", "more", "db", "api", "cache"];
@@ -42,7 +46,7 @@ fn known(of: &[(&str, &str)]) -> Vec<Known> {
 }
 
 /// The changes of a seed, each followed by requests that show its effects.
-pub(crate) fn group(seed: u64) -> Group {
+fn group(seed: u64) -> Group {
     let mut random = Random::new(seed);
     // Locks need sessions.
     let mut requests: Vec<Request> = (0..3)
@@ -314,7 +318,9 @@ mod tests {
 
     #[test]
     fn a_seed_gives_the_same_changes_and_another_seed_others() {
-        assert_eq!(group(1), group(1));
-        assert_ne!(group(1), group(2));
+        for (_, draw) in GROUPS {
+            assert_eq!(draw(1), draw(1));
+            assert_ne!(draw(1), draw(2));
+        }
     }
 }

@@ -11,6 +11,7 @@
 //! | `RUN WORDS...` | a command of the program itself; the body is its input, and `''` an empty word |
 //! | `DNS NAME TYPE` | the DNS server |
 //! | `VALIDATE` | whether the body is a valid configuration |
+//! | `RELOAD`, `RESTART` | a reload, or a start after `kill -9`, with the body as a second configuration file |
 //!
 //! | setting | meaning |
 //! | --- | --- |
@@ -48,7 +49,7 @@ pub(crate) struct Group {
 /// A request, and what is expected of its answers.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Request {
-    /// An HTTP method, `RUN`, `DNS` or `VALIDATE`.
+    /// An HTTP method, or a word that stands in its place.
     pub(crate) method: String,
     pub(crate) path: String,
     pub(crate) body: String,
@@ -57,6 +58,8 @@ pub(crate) struct Request {
     /// The file that gets the body of a command.
     pub(crate) file: Option<String>,
     pub(crate) until: Option<String>,
+    /// Whether both agents are asked again while they differ, for changes that arrive later.
+    pub(crate) converges: bool,
     /// Patterns of the fields that count; all if empty.
     pub(crate) only: Vec<String>,
     pub(crate) unordered: bool,

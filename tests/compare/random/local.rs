@@ -1,0 +1,268 @@
+//! Random calls of the agent's own API, with definitions in a file, reloads and crashes. After each, both agents must list the
+//! same services and checks, and so must their catalogs.
+//!
+//! The API and the file use the same few IDs, so that their definitions replace each other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ::tests::Random;
+use serde_json::{Value, json};
+
+use super::{DEFAULT, known, once_in, shows, sometimes, writes};
+use crate::table::{Group, Request};
+
+/// The statuses of aliases are compared only at the end of each round, because Consul may take a minute.
+const ROUNDS: usize = 2;
+const CHANGES_PER_ROUND: usize = 100;
+
+const SERVICES: [&str; 3] = ["web", "db", "api"];
+
+/// The IDs of checks. `*` stands for the service.
+const CHECKS: [&str; 6] = [
+    "node",
+    "*-0",
+    "*-1",
+    "service:*",
+    "service:*:1",
+    "service:*:2",
+];
+
+/// The service that has all aliases. None refers to it, so there are no cycles.
+const FRONT: &str = "front";
+
+/// Fields that may differ after any change, with words of the compatibility page.
+const KNOWN: [(&str, &str); 4] = [
+    ("*/ServiceTags*", "the current tags of their service"),
+    ("*/Interval", DEFAULT),
+    ("*/Timeout", DEFAULT),
+    ("*/Type", "Checks from files have a `Type`"),
+];
+
+/// The definitions in the configuration file.
+#[derive(Default)]
+struct File {
+    services: BTreeMap<&'static str, Value>,
+    checks: Vec<Value>,
+}
+
+impl File {
+    fn draw(random: &mut Random) -> Self {
+        let mut file = Self::default();
+        for id in SERVICES {
+            if once_in(random, 3) {
+                file.services.insert(id, service(random, id, "id"));
+                if once_in(random, 2) {
+                    file.checks.push(check(random, id));
+                }
+            }
+        }
+        file
+    }
+
+    /// The IDs of the checks inside its services.
+    fn embedded_ids(&self) -> impl Iterator<Item = String> {
+        self.services.iter().flat_map(|(name, service)| {
+            let checks = service["checks"].as_array().expect("a list");
+            checks
+                .iter()
+                .zip(1..)
+                .map(move |(check, number)| match check["id"].as_str() {
+                    Some(id) => id.to_owned(),
+                    None if checks.len() == 1 => format!("service:{name}"),
+                    None => format!("service:{name}:{number}"),
+                })
+        })
+    }
+
+    fn check_ids(&self) -> BTreeSet<String> {
+        let own = self.checks.iter().filter_map(|check| check["id"].as_str());
+        own.map(str::to_owned).chain(self.embedded_ids()).collect()
+    }
+}
+
+/// The changes of a seed, each followed by requests that show its effects.
+pub(super) fn group(seed: u64) -> Group {
+    let random = &mut Random::new(seed);
+    let mut file = File::default();
+    let mut requests = vec![put("service/register", &json!({"Name": FRONT}))];
+    for _ in 0..ROUNDS {
+        for _ in 0..CHANGES_PER_ROUND {
+            requests.extend(match random.below(24) {
+                0..3 => load(random, &mut file),
+                3 => replace_checks(random),
+                _ => vec![change(random)],
+            });
+            requests.extend(views());
+        }
+        requests.extend(aliases("Status"));
+    }
+    Group {
+        // Otherwise a new output reaches the catalog minutes later.
+        settings: [("check_update_interval".to_owned(), json!("0s"))]
+            .into_iter()
+            .collect(),
+        ends_early: true,
+        known: known(&KNOWN),
+        requests,
+    }
+}
+
+fn change(random: &mut Random) -> Request {
+    let id = *random.pick(&SERVICES);
+    match random.below(21) {
+        0..5 => put("service/register", &service(random, id, "CheckID")),
+        5 => call(format!("service/deregister/{id}")),
+        6..9 => put("check/register", &check(random, id)),
+        9..11 => call(format!("check/deregister/{}", check_id(random, id))),
+        11..18 => {
+            let result = *random.pick(&["pass", "pass", "warn", "fail"]);
+            let (check, note) = (check_id(random, id), random.below(3));
+            call(format!("check/{result}/{check}?note=n{note}"))
+        }
+        18 => {
+            let (enable, reason) = (once_in(random, 2), random.below(3));
+            call(format!(
+                "service/maintenance/{id}?enable={enable}&reason=r{reason}"
+            ))
+        }
+        19 => call(format!("maintenance?enable={}", once_in(random, 4))),
+        _ => {
+            let name = format!("alias-{}", random.below(2));
+            put(
+                "check/register",
+                &json!({"Name": name, "ServiceID": FRONT, "AliasService": id}),
+            )
+        }
+    }
+}
+
+/// Ends the service's maintenance first, because only Consul would replace that check, too.
+fn replace_checks(random: &mut Random) -> Vec<Request> {
+    let id = *random.pick(&SERVICES);
+    vec![
+        call(format!("service/maintenance/{id}?enable=false")),
+        put(
+            "service/register?replace-existing-checks=true",
+            &service(random, id, "CheckID"),
+        ),
+    ]
+}
+
+/// A reload or a restart, sometimes with a new file.
+///
+/// Before it, the checks whose results Consul treats differently get the result of a new check: see the compatibility page.
+fn load(random: &mut Random, file: &mut File) -> Vec<Request> {
+    let method = *random.pick(&["RELOAD", "RESTART"]);
+    let mut reset = BTreeSet::new();
+    if once_in(random, 2) {
+        let old = std::mem::replace(file, File::draw(random));
+        // Consul would give their last result to a later check with the same ID.
+        reset = &old.check_ids() - &file.check_ids();
+        for service in old
+            .services
+            .keys()
+            .filter(|id| !file.services.contains_key(*id))
+        {
+            reset.extend(CHECKS[1..].iter().map(|id| id.replace('*', service)));
+        }
+    }
+    if method == "RESTART" {
+        // Consul would forget their results.
+        reset.extend(file.embedded_ids());
+    }
+    let load = Request {
+        method: method.to_owned(),
+        body: json!({"services": Vec::from_iter(file.services.values()), "checks": file.checks})
+            .to_string(),
+        ..Request::default()
+    };
+    reset
+        .iter()
+        .map(|id| call(format!("check/fail/{id}")))
+        .chain([load])
+        .collect()
+}
+
+fn call(path: String) -> Request {
+    put(&path, &Value::Null)
+}
+
+fn put(path: &str, body: &Value) -> Request {
+    writes("PUT", &format!("agent/{path}"), body)
+}
+
+/// A service. The API and files have different names for the ID of its checks.
+fn service(random: &mut Random, id: &str, id_field: &str) -> Value {
+    let mut service = json!({"name": id, "port": 80 + random.below(2)});
+    let tags = json!([*random.pick(&["v1", "v2"])]);
+    sometimes(random, 2, &mut service, "tags", tags);
+    let checks = (0..random.below(3)).map(|number| {
+        let mut check = ttl(random);
+        sometimes(
+            random,
+            2,
+            &mut check,
+            id_field,
+            json!(format!("{id}-{number}")),
+        );
+        check
+    });
+    service["checks"] = checks.collect();
+    service
+}
+
+/// A check that is registered by itself, for this service or for the node.
+fn check(random: &mut Random, service: &str) -> Value {
+    let (mut check, id) = (ttl(random), check_id(random, service));
+    if id != "node" {
+        check["service_id"] = json!(service);
+    }
+    check["name"] = json!("own");
+    check["id"] = json!(id);
+    check
+}
+
+/// A check that does not expire during a run. Its notes tell its definitions apart.
+fn ttl(random: &mut Random) -> Value {
+    json!({"ttl": "10h", "notes": format!("definition {}", random.below(1000))})
+}
+
+/// The ID of a check that this service or the node may have.
+fn check_id(random: &mut Random, service: &str) -> String {
+    random.pick(&CHECKS).replace('*', service)
+}
+
+/// What the agent has, which must be equal at once, and what the catalog has.
+fn views() -> Vec<Request> {
+    let no_alias = format!("?filter=ServiceID!={FRONT}");
+    let mut views = vec![
+        shows("agent/services"),
+        shows(&format!("agent/checks{no_alias}")),
+        converging("catalog/node/n?filter=ID!=consul", "/Services*"),
+        converging(&format!("health/node/n{no_alias}"), "/*"),
+    ];
+    views.extend(aliases("CheckID"));
+    views
+}
+
+/// Compares which aliases there are, and this field of them.
+fn aliases(field: &str) -> [Request; 2] {
+    ["agent/checks", "health/node/n"].map(|path| {
+        let mut view = converging(
+            &format!("{path}?filter=ServiceID=={FRONT}"),
+            &format!("/*/{field}"),
+        );
+        // A missing row, in a map or a list.
+        view.only.extend(["/*0", "/*1"].map(str::to_owned));
+        view
+    })
+}
+
+fn converging(path: &str, fields: &str) -> Request {
+    Request {
+        converges: true,
+        only: vec!["status".to_owned(), fields.to_owned()],
+        unordered: false,
+        ..shows(path)
+    }
+}
