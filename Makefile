@@ -115,7 +115,7 @@ profile:
 ## Measures beside etcd, and writes the tables of docs/reference/benchmarks.md
 ## CONSUL=PATH: also beside that Consul binary; CONSUL_NOTE=TEXT: how it differs from a release
 ## BENCH=cluster, core, million, dns, catalog or secure: prints one part
-## BENCH=large, production, mesh, agents or kube: writes a table of its own
+## BENCH=health, large, production, mesh, agents or kube: writes a table of its own
 bench: prepare
 	$(RELEASE) $(RELEASE_PROGRAMS)
 	$(RELEASE) -p tests --bin bench --bin bench-limit
@@ -133,7 +133,7 @@ screenshots:
 	    code=$$?; cd ../..; target/debug/operator local destroy --yes --dir $(DEMO_DIR); exit $$code
 
 ## Sends the same requests to the agent and to CONSUL=PATH, and prints the differences
-## GROUP="kv acl": only these files of tests/compare/requests; GROUP=random SEED=N: one seed again
+## GROUP="kv acl": only these files of tests/compare/requests; GROUP=random or random-agent, SEED=N: one seed again
 compare:
 	$(CARGO) build $(PROGRAMS) --bin compare
 	CONSUL="$(CONSUL)" target/debug/compare $(GROUP)

@@ -13,6 +13,7 @@ mod dns;
 mod fill;
 mod fleet;
 mod gossip;
+mod health;
 mod hollow;
 mod kube;
 mod large;
@@ -58,7 +59,7 @@ const TOGETHER: [Subject; 6] = [
 ];
 
 /// The parts that take longer or need a Kubernetes.
-const ALONE: [Subject; 7] = [
+const ALONE: [Subject; 8] = [
     (
         "large",
         "One server, 10,000 nodes, 100,000 instances",
@@ -82,10 +83,15 @@ const ALONE: [Subject; 7] = [
         hollow::measure,
     ),
     ("gossip", "Simulated pools", gossip::measure),
+    (
+        "health",
+        "Three servers, and clients with a TTL check for each service",
+        health::measure,
+    ),
 ];
 
 /// Sections of the page: of the parts that run together, and of each of the others.
-const SECTIONS: [&str; 8] = [
+const SECTIONS: [&str; 9] = [
     "make bench",
     "BENCH=agents make bench",
     "BENCH=kube make bench",
@@ -94,6 +100,7 @@ const SECTIONS: [&str; 8] = [
     "BENCH=mesh make bench",
     "BENCH=hollow make bench",
     "BENCH=gossip make bench",
+    "BENCH=health make bench",
 ];
 
 /// The section at the top of the page, with the headline figures of the parts that run together.
@@ -142,7 +149,7 @@ fn main() {
     let about = page::describe(begun.elapsed(), programs);
     println!("{about}\n\n{}", table::render(&parts));
     // The page names the sizes.
-    let is_resized = [large::SIZE, mesh::SIZE, gossip::SIZES]
+    let is_resized = [large::SIZE, mesh::SIZE, gossip::SIZES, health::SIZE]
         .iter()
         .chain(&hollow::SETTINGS)
         .any(|name| std::env::var_os(name).is_some());
@@ -195,6 +202,7 @@ fn section(part: &str) -> Option<&'static str> {
         "mesh" => Some(SECTIONS[5]),
         "hollow" => Some(SECTIONS[6]),
         "gossip" => Some(SECTIONS[7]),
+        "health" => Some(SECTIONS[8]),
         _ => None,
     }
 }

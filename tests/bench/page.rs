@@ -18,8 +18,9 @@ const DETAILS_PAGE: &str = concat!(
 );
 
 /// The sections of the page for users: the summary, and the comparisons with Consul.
-const USERS_SECTIONS: [&str; 3] = [
+const USERS_SECTIONS: [&str; 4] = [
     crate::SUMMARY,
+    "BENCH=health make bench",
     "BENCH=large make bench",
     "BENCH=mesh make bench",
 ];

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{Cluster, SERVERS, write_until_accepted};
+use tests::{Agent, Cluster, SERVERS, write_until_accepted};
 
 /// More connections than any part opens to a server.
 const CONNECTIONS_MAX: u32 = 15_000;
@@ -53,17 +53,22 @@ pub(crate) fn start(consul: Option<&str>, config: &Value) -> Cluster {
     }
     for name in SERVERS {
         let agent = &mut cluster[name];
-        if let Some(consul) = consul {
-            // Its program wants a verb before the flags: `consul agent -node A`.
-            agent.start_through(&[consul]);
-            agent.set_program(Path::new("agent"));
-        }
+        choose_program(agent, consul);
         // A restart has them, too.
         agent.set_common_flags(&flags);
         agent.start(&[]);
     }
     write_until_accepted(&cluster.http_clients(&SERVERS), "first");
     cluster
+}
+
+/// Lets an agent run this binary of Consul, if there is one.
+pub(crate) fn choose_program(agent: &mut Agent, consul: Option<&str>) {
+    if let Some(consul) = consul {
+        // Its program wants a verb before the flags: `consul agent -node A`.
+        agent.start_through(&[consul]);
+        agent.set_program(Path::new("agent"));
+    }
 }
 
 /// The program that CONSUL names.

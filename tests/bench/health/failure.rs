@@ -1,0 +1,117 @@
+//! From a failed TTL report at the client D until a watcher at the client E knows.
+
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use tests::Cluster;
+
+use super::{Watcher, call, connect, millis, name, register};
+use crate::cores;
+use crate::servers::{choose_program, consul, consul_servers, servers};
+use crate::table::{Figure, Goal, Row, Who, count, median, row};
+
+const ROUNDS: usize = 5;
+const FAILURES_PER_ROUND: usize = 60;
+
+/// Time for the watcher's query to reach a server before the report is sent.
+const PAUSE: Duration = Duration::from_millis(10);
+
+const GOAL: Goal = Goal::TimesAtMost(1.0 / 3.0, Who::Consul);
+
+/// The times of a round in milliseconds, and the share of the load generator.
+type Round = (Vec<f64>, f64);
+
+pub(super) fn measure(services: usize) -> Vec<Row> {
+    let mut ours = servers();
+    start_client(&mut ours, "D", None, &[]);
+    start_client(&mut ours, "E", None, &[]);
+    register(&ours["D"], services);
+    let consuls = consul_servers().map(|mut cluster| {
+        for (client, streams) in [("D", true), ("E", true), ("F", false)] {
+            let settings =
+                format!("-hcl=disable_update_check = true use_streaming_backend = {streams}");
+            start_client(&mut cluster, client, consul().as_deref(), &[&settings]);
+        }
+        register(&cluster["D"], services);
+        cluster
+    });
+    let (mut own, mut streaming, mut querying) = (Vec::new(), Vec::new(), Vec::new());
+    for number in 0..ROUNDS {
+        let service = name("D", number * services / ROUNDS);
+        own.push(round(&ours, "E", &service));
+        if let Some(cluster) = &consuls {
+            streaming.push(round(cluster, "E", &service));
+            querying.push(round(cluster, "F", &service));
+        }
+    }
+    let rows = |what: &str, consul: &[Round]| {
+        [
+            row(format!("{what}: median"), "ms")
+                .ours(medians(&own))
+                .with(Who::Consul, medians(consul)),
+            row("the same: p99", "ms")
+                .ours(p99(&own))
+                .with(Who::Consul, p99(consul)),
+        ]
+    };
+    let what = format!(
+        "one of {} checks fails, until a watcher at another client knows",
+        count(services)
+    );
+    let mut all = Vec::from(rows(&what, &streaming).map(|row| row.goal(GOAL)));
+    if consuls.is_some() {
+        // A stream may come from a follower, which learns of a commit only with the leader's next message.
+        all.extend(rows("the same, Consul without streaming", &querying));
+    }
+    all
+}
+
+fn start_client(cluster: &mut Cluster, name: &str, consul: Option<&str>, flags: &[&str]) {
+    let server = cluster.address("A");
+    choose_program(&mut cluster[name], consul);
+    cluster[name].start(&[&["-retry-join", &server], flags].concat());
+    cluster[name].wait_for_leader();
+}
+
+/// Lets the check of a service fail and recover again and again, with a watcher at this client.
+fn round(cluster: &Cluster, client: &str, service: &str) -> Round {
+    let mut watcher = Watcher::new(&cluster[client], service);
+    let mut reporter = connect(&cluster["D"]);
+    let [fail, pass] = ["fail", "pass"].map(|result| format!("/v1/agent/check/{result}/{service}"));
+    watcher.wait_for(1);
+    let fail_once = |_| {
+        let took = scope(|scope| {
+            let known = scope.spawn(|| {
+                watcher.wait_for(0);
+                Instant::now()
+            });
+            sleep(PAUSE);
+            let begun = Instant::now();
+            call(&mut reporter, "PUT", &fail, "");
+            known.join().expect("the watcher does not panic") - begun
+        });
+        call(&mut reporter, "PUT", &pass, "");
+        watcher.wait_for(1);
+        millis(took)
+    };
+    cores::generate(1, || (0..FAILURES_PER_ROUND).map(fail_once).collect())
+}
+
+fn medians(rounds: &[Round]) -> Figure {
+    Figure::under_load(
+        rounds
+            .iter()
+            .map(|(times, share)| (median(times.iter().copied()), *share)),
+    )
+}
+
+/// Of all rounds together, because one has too few times.
+fn p99(rounds: &[Round]) -> Option<f64> {
+    let mut times: Vec<f64> = rounds
+        .iter()
+        .flat_map(|(times, _)| times)
+        .copied()
+        .collect();
+    times.sort_by(f64::total_cmp);
+    times.get(times.len().checked_sub(1)? * 99 / 100).copied()
+}
