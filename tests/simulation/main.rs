@@ -273,6 +273,24 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         message: "broken: other-cluster",
         seeds: 4..5,
     },
+    ExpectedFailure {
+        scenario: "services",
+        bug: Some("bare_instance"),
+        message: "broken: without-checks",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "services",
+        bug: Some("early_check_removal"),
+        message: "broken: dead-served",
+        seeds: 0..20,
+    },
+    ExpectedFailure {
+        scenario: "services",
+        bug: Some("frozen_health"),
+        message: "broken: late-bad-news",
+        seeds: 7..8,
+    },
 ];
 
 fn main() -> ExitCode {
