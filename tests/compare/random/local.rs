@@ -84,7 +84,7 @@ impl File {
 pub(super) fn group(seed: u64) -> Group {
     let random = &mut Random::new(seed);
     let mut file = File::default();
-    let mut requests = vec![put("service/register", &json!({"Name": FRONT}))];
+    let mut requests = vec![put("service/register", &json!({"Name": FRONT, "Port": 80}))];
     for _ in 0..ROUNDS {
         for _ in 0..CHANGES_PER_ROUND {
             requests.extend(match random.below(24) {
