@@ -45,6 +45,7 @@ fn different_expect_values_prevent_the_bootstrap() {
     cluster["A"].wait_until_up();
     for (name, expect) in [("B", "-bootstrap-expect=3"), ("C", "-bootstrap-expect=5")] {
         cluster[name].start(&["-server", expect, "-retry-join", &a]);
+        cluster[name].wait_until_up();
     }
     let line = cluster["A"].wait_for_line(
         "Member has a conflicting expect value. All nodes should expect the same number.",

@@ -94,11 +94,15 @@ async fn a_snapshot_that_an_older_server_could_not_read_is_refused() {
 
 #[tokio::test]
 async fn a_restore_raises_the_indexes_only_if_all_servers_can() {
-    let bench = TestServer::new();
-    let state = bench.fake.shared.load().encode();
+    let other = TestServer::new();
+    other
+        .fake
+        .apply(Command::SetClusterId(uuid::Uuid::from_u128(7)));
+    let state = other.fake.shared.load().encode();
     let about = About::new(1, 1_000_000, 3, state.len() as u64);
     let snapshot = archive::write(&about, vec![state.into()]).concat();
     for is_upgrading in [true, false] {
+        let bench = TestServer::new();
         bench.fake.upgrading.store(is_upgrading, Ordering::SeqCst);
         bench.put("/v1/snapshot", &snapshot).await.is(200, "");
         assert_eq!(bench.fake.shared.load().has_index_offset(), !is_upgrading);
