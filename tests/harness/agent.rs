@@ -218,7 +218,8 @@ impl Agent {
         // The address follows the words of the sub-command (`kv get`, `operator raft list-peers`) and precedes its
         // flags.
         let words = match arguments {
-            ["operator" | "connect", ..] => 3,
+            ["acl", "set-agent-token", ..] => 2,
+            ["operator" | "connect" | "acl", ..] => 3,
             [
                 "kv" | "catalog" | "config" | "intention" | "services" | "snapshot",
                 ..,

@@ -433,6 +433,9 @@ impl<A: Api> Server<A> {
             let api = self.api.with_token(&request.token.0);
             let permission = authorization::required_permission(route, method);
             let holder = match permission.is_checked_here() {
+                true if authorization::is_ttl_report(route) => {
+                    Box::pin(api.holder_of_report()).await?
+                }
                 true => api.holder().await?,
                 false => None,
             };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use hyper::StatusCode;
 
 use super::route::{
-    Acl, Agent as AgentRoute, Catalog, Connect, Coordinate, Event, Operator, Route, Session,
+    Acl, Agent as AgentRoute, Catalog, Connect, Coordinate, Event, Local, Operator, Route, Session,
     Tokens, Ui, Unsupported,
 };
 use super::{ResponseFuture, Server};
@@ -107,6 +107,14 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
         Route::Unsupported(Unsupported::Profile) => Agent(Resource::Operator, Read),
         Route::Unsupported(Unsupported::MetricsProxy) => Public,
     }
+}
+
+/// Whether a route sets the status of a TTL check.
+pub(super) fn is_ttl_report(route: Route) -> bool {
+    matches!(
+        route,
+        Route::Local(Local::CheckPass | Local::CheckWarn | Local::CheckFail | Local::CheckUpdate)
+    )
 }
 
 fn acl_permission(route: Acl, is_read: bool) -> Permission {

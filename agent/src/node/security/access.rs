@@ -423,21 +423,10 @@ impl Node {
                 });
                 found_or_denied(known.holder)
             }
-            known => {
-                let cached = known.as_ref().and_then(|known| known.holder.clone());
-                let resolved = match cached.filter(|_| acl.down_policy != DownPolicy::Deny) {
-                    Some(cached) => self.refresh_token_rules(secret, cached).await,
-                    None => self.fetch_token_rules(secret).await,
-                };
-                match resolved {
-                    Ok(holder) => Ok(holder),
-                    // A rate limit says nothing about the token, so the request fails instead of using `down_policy`.
-                    Err(
-                        error @ (Error::Denied(_) | Error::CallRateExceeded | Error::RateExceeded),
-                    ) => Err(error),
-                    Err(error) => self.without_servers(known, error),
-                }
-            }
+            known => match self.fetch_token_rules(secret).await {
+                Err(error) if !is_response(&error) => self.without_servers(known, error),
+                resolved => resolved,
+            },
         }
     }
 
@@ -502,6 +491,14 @@ impl Node {
             }
         }
     }
+}
+
+/// Whether the error fails a request instead of invoking `down_policy`. Any caller can provoke a rate limit.
+fn is_response(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Denied(_) | Error::CallRateExceeded | Error::RateExceeded
+    )
 }
 
 /// The rules for `down_policy = "allow"`.

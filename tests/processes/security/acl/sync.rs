@@ -143,7 +143,7 @@ fn alias_reads_with_its_token_and_takes_nothing_hidden_for_healthy() {
     );
     let [blind, _] = token(&cluster, &json!({"Policies": [{"Name": "blind"}]}));
     for (name, token) in [("seeing", ROOT), ("blind", &blind)] {
-        let alias = json!({"AliasNode": "A", "AliasService": "web", "Status": "warning"});
+        let alias = json!({"AliasNode": "A", "AliasService": "web", "Status": "warning", "FailuresBeforeCritical": 100});
         put(
             &cluster,
             "D",
@@ -169,6 +169,24 @@ fn report_with_a_cached_token_does_not_wait_for_the_servers() {
         put(&cluster, "D", "agent/check/pass/up", ROOT, &Value::Null);
         assert!(start.elapsed().as_secs() < 35);
     }
+}
+
+#[test]
+fn other_requests_wait_for_a_slow_server_to_check_their_token() {
+    let (cluster, _) = server_and_client(r#"token_ttl = "1ms""#);
+    let [secret, accessor] = token(
+        &cluster,
+        &json!({"ServiceIdentities": [{"ServiceName": "web"}]}),
+    );
+    put(&cluster, "D", "agent/service/register", &secret, &web());
+    delete_token(&cluster, &accessor);
+    cluster["A"].signal(Signal::STOP);
+    let path = format!("/v1/agent/services?token={secret}");
+    let reply =
+        cluster["D"]
+            .http()
+            .request_within(std::time::Duration::from_secs(1), "GET", &path, b"");
+    assert!(reply.is_err());
 }
 
 #[test]
