@@ -92,7 +92,10 @@ impl Node {
         &self,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, Error>> + Send + '_ {
-        let operation = || Operation::of_command(&command).or_bad_news(self.is_bad_news(&command));
+        let operation = || match (&self.inner.server, &self.remote_datacenter) {
+            (Some(server), None) => Operation::of_write(&command, &server.shared.load()),
+            _ => Operation::of_command(&command),
+        };
         if let Err(refused) = self.check_rate_limit(operation) {
             return Either::Right(ready(Err(refused)));
         }
@@ -104,9 +107,10 @@ impl Node {
         Either::Left(self.propose_encoded(stamped.encode(), Instant::now() + PROPOSE_TIMEOUT))
     }
 
-    /// As [`Node::propose`], for this agent's own services and checks. Only the leader judges what may be bad news.
+    /// As [`Node::propose`], for this agent's own services and checks. Only the leader limits changes of health.
     pub(super) async fn propose_for_sync(self, command: Command) -> Result<Outcome, Error> {
-        let node = if command.may_be_bad_news() {
+        let has_services = matches!(&command, Command::Register(rows) if !rows.services.is_empty());
+        let node = if !has_services {
             self.without_rate_limits()
         } else {
             self

@@ -17,7 +17,7 @@ pub(crate) enum Kind {
     Addition,
     /// Any other write.
     Write,
-    /// The renewal of a session. It writes nothing, and a flood of others must not cost its locks.
+    /// The renewal of a session, or [`Store::is_recovery`]. A flood of others must cost neither locks nor instances.
     Renewal,
     /// See [`Store::worsens_health`].
     BadNews,
@@ -109,7 +109,11 @@ impl Operation {
 
     /// Classifies a command by what it would do to this state.
     pub(crate) fn of_write(command: &Command, store: &Store) -> Self {
-        Self::of_command(command).or_bad_news(store.worsens_health(command))
+        let mut operation = Self::of_command(command);
+        if store.is_recovery(command) {
+            operation.kind = Kind::Renewal;
+        }
+        operation.or_bad_news(store.worsens_health(command))
     }
 
     /// The same operation, as [`Kind::BadNews`] if it is that.

@@ -183,7 +183,8 @@ impl Server {
             .then(|| Stamped::decode_shared(command))
         {
             Some(Ok(Stamped { command, .. }))
-                if Operation::of_write(&command, store).rules().needs_room =>
+                if Operation::of_write(&command, store).rules().needs_room
+                    || store.adds_redundant_check(&command) =>
             {
                 store.growth(&command)
             }

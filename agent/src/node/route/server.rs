@@ -98,30 +98,31 @@ impl Server {
             let limit = deadline.min(Instant::now() + INITIAL_TOKEN_TIME_MAX);
             let _ = tokio::time::timeout_at(limit, self.acl_duty.settled()).await;
         }
-        let (mut command, is_bootstrap) = match self.admit(caller, command)? {
-            Admitted::Command(command) => (command, false),
-            Admitted::Bootstrap(command) => (command, true),
-            Admitted::Refused(outcome) => return Ok(outcome),
-        };
-        // Its outcome would be unknown until the quorum is back.
-        if !self.consensus.has_active_leader() {
-            return Err(Error::NoLeader);
-        }
-        if let Some(change) = Stamped::config_entry_change(&command) {
-            // Boxed, to keep the future of other proposals small.
-            let refusal = Box::pin(self.refuse_entry(change, deadline)).await?;
-            if let Some(refusal) = refusal {
-                return Ok(refusal);
+        // In a block, so that the future does not keep its variables while it waits.
+        let (command, is_bootstrap, admitted) = {
+            let (mut command, is_bootstrap) = match self.admit(caller, command)? {
+                Admitted::Command(command) => (command, false),
+                Admitted::Bootstrap(command) => (command, true),
+                Admitted::Refused(outcome) => return Ok(outcome),
+            };
+            // Its outcome would be unknown until the quorum is back.
+            if !self.consensus.has_active_leader() {
+                return Err(Error::NoLeader);
             }
-        }
-        let admitted = {
+            if let Some(change) = Stamped::config_entry_change(&command) {
+                // Boxed, to keep the future of other proposals small.
+                let refusal = Box::pin(self.refuse_entry(change, deadline)).await?;
+                if let Some(refusal) = refusal {
+                    return Ok(refusal);
+                }
+            }
             let store = self.shared.load();
             let admitted = self.admit_under_quota(&store, caller, &command);
             if store.revision_settings().is_some() {
                 let writer = self.holder(&store, caller)?.map(|holder| holder.accessor());
                 command = Stamped::attribute(command, writer, self.clock.unix_ms());
             }
-            admitted
+            (command, is_bootstrap, admitted)
         };
         let Some(_pending) = admitted else {
             return Err(Box::pin(self.quota_refusal(caller)).await);

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Check, CheckStatus, Command, Deregister, Node, Register, Store};
+use super::{Check, CheckStatus, Command, Deregister, Node, Register, Service, Store};
 
 /// Most checks of one instance or node among which a new one is bad news. More are a leak: checks start as critical.
 const CHECKS_MAX: usize = 64;
@@ -45,8 +45,7 @@ impl Store {
         let Some(row) = self.tables.catalog.node_row(&register.node.node) else {
             return false;
         };
-        let keeps_node = register.skip_node_update || is_same_node(&row.node, &register.node);
-        if !keeps_node || !register.services.is_empty() {
+        if !self.changes_only_checks(register) {
             return false;
         }
         let mut added = BTreeMap::<&str, usize>::new();
@@ -75,6 +74,63 @@ impl Store {
             }
         }
         is_worse
+    }
+
+    /// Whether a command changes only existing checks, and makes one of them better.
+    pub fn is_recovery(&self, command: &Command) -> bool {
+        let Command::Register(register) = command else {
+            return false;
+        };
+        let row = self.tables.catalog.node_row(&register.node.node);
+        let old = |check: &Check| Some(row?.checks.get(&check.check_id)?.status);
+        self.changes_only_checks(register)
+            && register.checks.iter().all(|check| old(check).is_some())
+            && register
+                .checks
+                .iter()
+                .any(|check| old(check) > Some(check.status))
+    }
+
+    /// Whether a command adds a check to an instance or node that is just as unhealthy without it. Maintenance never counts.
+    pub fn adds_redundant_check(&self, command: &Command) -> bool {
+        let Command::Register(register) = command else {
+            return false;
+        };
+        let Some(row) = self.tables.catalog.node_row(&register.node.node) else {
+            return false;
+        };
+        let mut owners = BTreeSet::new();
+        let mut added = register
+            .checks
+            .iter()
+            .filter(|check| row.checks.get(&check.check_id).is_none() && !is_maintenance(check));
+        added.any(|check| {
+            let mut others = row.checks.of(&check.service_id).iter();
+            !owners.insert(&check.service_id) || others.any(|other| other.status >= check.status)
+        })
+    }
+
+    /// Programs that register external services send node and service with each result.
+    fn changes_only_checks(&self, register: &Register) -> bool {
+        self.tables
+            .catalog
+            .node_row(&register.node.node)
+            .is_some_and(|row| {
+                let is_stored = |sent: &Service| {
+                    row.services.get(sent.id.as_str()).is_some_and(|stored| {
+                        let (create_index, modify_index) =
+                            (stored.create_index, stored.modify_index);
+                        **stored
+                            == Service {
+                                create_index,
+                                modify_index,
+                                ..sent.clone()
+                            }
+                    })
+                };
+                (register.skip_node_update || is_same_node(&row.node, &register.node))
+                    && register.services.iter().all(is_stored)
+            })
     }
 }
 

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::size::{INSTANCE_BYTES, KEY_BYTES, ROW_BYTES, encoded_len};
 use super::{
-    CatalogVerb, Check, Command, ConfigEntryCommand, KvCommand, Node, PreparedQueryCommand,
+    CatalogVerb, Check, Command, ConfigEntryCommand, KvCommand, KvOp, Node, PreparedQueryCommand,
     Service, Store, TxnOp,
 };
 
@@ -55,7 +55,7 @@ pub enum RowGroup {
     Node(String),
     /// Those whose names are equal but for words with digits, such as `job-17` and `job-3f`.
     Pattern(String),
-    /// Keys or services whose names branch off the existing ones after this prefix. It groups random names, too.
+    /// Keys or services whose names branch off the existing ones after this prefix, or sessions with this first word. It groups random names, too.
     Branch(String),
 }
 
@@ -75,7 +75,13 @@ impl Store {
             }
             Command::SessionCreate(session) => {
                 let (row, node) = (GrownRow::Session(session.id), on_node(&session.node));
-                let groups = vec![RowGroup::Table("sessions"), pattern(&session.name), node];
+                let first_word = RowGroup::Branch(words(&session.name).take(1).collect());
+                let groups = vec![
+                    RowGroup::Table("sessions"),
+                    pattern(&session.name),
+                    first_word,
+                    node,
+                ];
                 vec![self.if_new(row, encoded_len(session), groups)]
             }
             Command::CheckedEntry(ConfigEntryCommand::Set { entry, .. }) => {
@@ -142,10 +148,12 @@ impl Store {
             None => KEY_BYTES + (key.len() + len) as u64,
         };
         let exists = |prefix: &str| self.tables.kv.entries.with_prefix(prefix).next().is_some();
+        let is_lock = matches!(op, KvOp::Lock { .. });
+        let table = RowGroup::Table(if is_lock { "locks" } else { "kv" });
         Some(Growth {
             row: GrownRow::Key(key.clone(), before),
             bytes,
-            groups: vec![RowGroup::Table("kv"), pattern(key), branch(key, exists)],
+            groups: vec![table, pattern(key), branch(key, exists)],
         })
     }
 

@@ -71,7 +71,7 @@ fn letters(number: usize) -> String {
 
 #[test]
 fn each_leak_ends_within_half_the_reserve_and_leaves_room_for_a_failover() {
-    let leaks: [fn(usize) -> Command; 10] = [
+    let leaks: [fn(usize) -> Command; 11] = [
         |n| key(format!("apps/jobs/{n}"), 0),
         |n| key(format!("apps/jobs/{}/state", letters(n)), 100),
         |n| key(letters(n), 100),
@@ -80,6 +80,7 @@ fn each_leak_ends_within_half_the_reserve_and_leaves_room_for_a_failover() {
         |n| instance("n", &format!("job-{}", letters(n)), &letters(n), "c"),
         |n| instance(&letters(n), "job", "job", "c"),
         |n| instance("n", "job", "job", &letters(n)),
+        |n| session(n, &format!("job-{}", letters(n))),
         |n| session(n, ""),
         |n| session(n, &format!("worker {n}")),
     ];
@@ -113,4 +114,22 @@ fn deleted_rows_are_refunded_and_pending_ones_are_not() {
     }
     let pending: Vec<_> = (100..200).filter_map(|n| leader.admit(&write(n))).collect();
     assert!((1..=10).contains(&pending.len()));
+}
+
+#[test]
+fn leak_of_random_keys_leaves_room_for_a_lock_beside_them() {
+    let mut leader = Leader::default();
+    assert!((1..5000).any(|n| !leader.write(key(format!("service/{}/state", letters(n)), 200))));
+    let write = KvWrite {
+        value: vec![0; 2000].into(),
+        flags: 0,
+    };
+    let (key, op) = (
+        "service/db/leader".into(),
+        KvOp::Lock {
+            write,
+            session: Uuid::nil(),
+        },
+    );
+    assert!(leader.admit(&Command::Kv(KvCommand { key, op })).is_some());
 }

@@ -130,3 +130,54 @@ fn bad_news_changes_the_catalog_and_only_for_the_worse() {
     assert!(!is_bad(&f, vec![check("new", Critical)]));
     assert!(is_bad(&f, vec![check("_node_maintenance", Critical)]));
 }
+
+#[test]
+fn changes_of_health_are_recognized_beside_an_unchanged_service() {
+    use CheckStatus::{Critical, Passing, Warning};
+    let web = |port| Service {
+        id: "web".into(),
+        service: "web".into(),
+        port,
+        ..Service::default()
+    };
+    let check = |id: &str, status| Check {
+        check_id: id.into(),
+        service_id: "web".into(),
+        status,
+        ..Check::default()
+    };
+    let mut f = Fixture::new();
+    f.register("n", vec![web(1)], vec![check("a", Warning)]);
+    // Bad news, a recovery, a redundant check.
+    for (port, checks, wanted) in [
+        (1, vec![check("a", Critical)], [true, false, false]),
+        (2, vec![check("a", Critical)], [false; 3]),
+        (1, vec![check("a", Passing)], [false, true, false]),
+        (2, vec![check("a", Passing)], [false; 3]),
+        (1, vec![check("b", Critical)], [true, false, false]),
+        (1, vec![check("b", Warning)], [true, false, true]),
+        (
+            1,
+            vec![check("b", Critical), check("c", Critical)],
+            [true, false, true],
+        ),
+    ] {
+        let node = Node {
+            node: "n".into(),
+            ..Node::default()
+        };
+        let command = Command::Register(Box::new(Register {
+            node,
+            skip_node_update: true,
+            services: vec![web(port)],
+            checks,
+        }));
+        let found = [
+            Store::worsens_health,
+            Store::is_recovery,
+            Store::adds_redundant_check,
+        ]
+        .map(|test| test(&f.store, &command));
+        assert_eq!(found, wanted, "{command:?}");
+    }
+}
