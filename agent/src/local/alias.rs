@@ -28,8 +28,11 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
         node: Some(node.to_owned()),
     };
     loop {
-        let own = local.table().token_of_check(&check.id).cloned();
-        let own = own.filter(|token| *token != CatalogToken::Agent);
+        let token_of_check = || local.table().token_of_check(&check.id).cloned();
+        let (mut version, registered) = (local.watch(), token_of_check());
+        let own = registered
+            .clone()
+            .filter(|token| *token != CatalogToken::Agent);
         let mut result = (CheckStatus::Critical, hidden(node, service));
         let mut watch = None;
         for token in own.into_iter().chain([CatalogToken::Agent]) {
@@ -54,8 +57,14 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
                 wait,
                 ..ReadOptions::default()
             };
-            if servers.read(&token, query.clone(), options).await.is_ok() {
-                continue;
+            let new_token = async {
+                while token_of_check() == registered && version.changed().await.is_ok() {}
+            };
+            tokio::select! {
+                () = new_token => continue,
+                reply = servers.read(&token, query.clone(), options) => if reply.is_ok() {
+                    continue;
+                }
             }
         }
         tokio::time::sleep(with_jitter(RETRY, &*local.inner.env.random)).await;

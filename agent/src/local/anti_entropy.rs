@@ -143,7 +143,7 @@ impl Driver<'_> {
             self.full_sync_at = self.full_sync_at.min(now + self.stagger());
         }
         self.members = members;
-        let mut plan = self.plan();
+        let mut plan = self.plan(version);
         let wants_read = self.local.inner.wants_full_sync.swap(false, Relaxed);
         if wants_read || (plan.needs_read && self.read_version != version) {
             self.full_sync_at = now;
@@ -154,8 +154,12 @@ impl Driver<'_> {
             let stop = &self.local.inner.stop;
             let inventory = stop.run_until_cancelled(self.read()).await?;
             self.observe(inventory, now);
-            plan = self.plan();
+            plan = self.plan(version);
         }
+        self.local
+            .inner
+            .attempted
+            .send_modify(|tried| *tried = plan.attempted.max(*tried));
         let is_idle = plan.writes.is_empty();
         if !is_idle && self.local.sync().outage.is_none() {
             self.write(plan.writes).await;
@@ -181,8 +185,10 @@ impl Driver<'_> {
         Some(Instant::now() + with_jitter(pause, &*self.local.inner.env.random))
     }
 
-    fn plan(&self) -> Plan {
-        self.local.sync().plan(&self.local.table(), Instant::now())
+    fn plan(&self, version: u64) -> Plan {
+        self.local
+            .sync()
+            .plan(&self.local.table(), version, Instant::now())
     }
 
     fn next_read(&self) -> Instant {

@@ -119,7 +119,7 @@ impl Definitions {
         self.checks.insert(check.id.clone(), (check, source));
     }
 
-    /// Assigns ports to sidecars: the one that each has in the table, or the lowest that no service uses.
+    /// Assigns ports to sidecars: the one that each has had, or the lowest that no service uses.
     fn with_ports(
         &self,
         sidecars: Vec<Sidecar>,
@@ -130,12 +130,30 @@ impl Definitions {
         }
         let mut used: BTreeSet<u16> = table.services.values().map(|own| own.row.port).collect();
         used.extend(self.services.values().map(|(own, _)| own.service.port));
+        let range = table.settings.sidecar_ports;
+        let mut known = BTreeMap::new();
+        for id in sidecars.iter().map(Sidecar::id) {
+            let own = table
+                .services
+                .get(&id)
+                .filter(|own| own.sidecar && own.row.port != 0);
+            let is_free = |port: &u16| {
+                range.is_some_and(|(first, last)| (first..=last).contains(port))
+                    && !used.contains(port)
+            };
+            let former = table.former_ports.get(&id).copied().filter(is_free);
+            known.extend(
+                own.map(|own| own.row.port)
+                    .or(former)
+                    .map(|port| (id, port)),
+            );
+        }
+        used.extend(known.values());
         let assign = |sidecar: Sidecar| {
-            let known = table.services.get(&sidecar.id());
-            let port = match known.filter(|own| own.sidecar && own.row.port != 0) {
+            let port = match known.get(&sidecar.id()) {
                 _ if !sidecar.needs_port() => 0,
-                Some(own) => own.row.port,
-                None => choose_port(table.settings.sidecar_ports, |port| used.contains(&port))?,
+                Some(port) => *port,
+                None => choose_port(range, |port| used.contains(&port))?,
             };
             let raw = sidecar.with_port(port);
             used.insert(raw.to_service()?.service.port);

@@ -68,7 +68,9 @@ impl Local {
         let mut stored_checks = Definitions::default();
         std::mem::swap(&mut stored.checks, &mut stored_checks.checks);
         table.put(stored, false, now);
+        table.former_ports = persistence.load_ports()?;
         self.apply_files(table, services, checks)?;
+        table.former_ports.clear();
         (stored_checks.checks).retain(|id, _| !table.checks.contains_key(id));
         table.put(stored_checks, false, now);
         let maintenance = persistence.load_empty_maintenance(table)?;

@@ -30,6 +30,8 @@ pub(super) struct Persistence {
     services: Directory<Arc<RawDefinition>>,
     checks: Directory<Arc<RawDefinition>>,
     results: Directory<LastResult>,
+    /// The ports of sidecars from files, on which their proxies go on listening during a restart.
+    ports: Directory<u16>,
 }
 
 /// The differences between the table and the data directory.
@@ -37,11 +39,15 @@ pub(super) struct Unstored {
     services: Changes<Arc<RawDefinition>>,
     checks: Changes<Arc<RawDefinition>>,
     results: Changes<LastResult>,
+    ports: Changes<u16>,
 }
 
 impl Unstored {
     pub(super) fn is_empty(&self) -> bool {
-        self.services.is_empty() && self.checks.is_empty() && self.results.is_empty()
+        self.services.is_empty()
+            && self.checks.is_empty()
+            && self.results.is_empty()
+            && self.ports.is_empty()
     }
 }
 
@@ -74,6 +80,8 @@ impl Persistence {
             services: Directory::new(env.disk.clone(), data_dir.join("services")),
             results: Directory::new(env.disk.clone(), checks.join(directory::RESULTS)),
             checks: Directory::new(env.disk.clone(), checks),
+            // Every release skips names with a leading dot.
+            ports: Directory::new(env.disk.clone(), data_dir.join("services/.ports")),
             env: env.clone(),
         }
     }
@@ -110,6 +118,15 @@ impl Persistence {
             }
         }
         Ok(all)
+    }
+
+    /// Reads the ports of sidecars from files.
+    pub(super) fn load_ports(&mut self) -> Result<BTreeMap<String, u16>, Error> {
+        self.ports.load(Ok)?;
+        let files = self.ports.files.iter();
+        Ok(files
+            .filter_map(|(id, port)| Some((id.clone(), (*port)?)))
+            .collect())
     }
 
     /// The maintenance checks whose files exist, but had no room for their content.
@@ -180,7 +197,13 @@ impl Persistence {
                 (own, _) => results.compare(id, own.map(LastResult::of).as_ref(), file),
             }
         }
+        let mut ports = Changes::default();
+        for (id, own, file) in outer_join(&table.services, &self.ports.files) {
+            let own = own.filter(|own| own.sidecar && own.source.stored().is_none());
+            ports.compare(id, own.map(|own| &own.row.port), file);
+        }
         Unstored {
+            ports,
             services,
             checks,
             results,
@@ -193,6 +216,7 @@ impl Persistence {
             services,
             checks,
             results,
+            ports,
         } = unstored;
         let deleted = self.services.delete(services);
         let written = self.write_definitions(services, checks);
@@ -206,7 +230,14 @@ impl Persistence {
         let deleted = deleted
             .and_then(|()| self.checks.delete(checks))
             .and_then(|()| self.results.delete(results));
-        deleted.and(written).and(self.write_results(results))
+        let written = written.and(self.write_results(results));
+        // No `fsync`, because a power loss also ends the proxies.
+        let assigned = (ports.writes.iter())
+            .try_for_each(|(id, port)| self.ports.write_unsynced(id, port, &json!([id, port])));
+        deleted
+            .and(written)
+            .and(assigned)
+            .and(self.ports.delete(ports))
     }
 
     fn write_definitions(

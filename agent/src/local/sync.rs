@@ -5,6 +5,7 @@
 
 mod changes;
 mod confirmed;
+mod queue;
 mod report;
 mod write;
 
@@ -16,10 +17,11 @@ use tokio::time::Instant;
 use super::table::{CatalogToken, Table};
 use crate::rpc::Error;
 use agent_env::{Backoff, Random};
-use agent_state::Outcome;
+use agent_state::{CheckStatus, Outcome};
 use changes::{Change, Content, changes, is_name_taken};
 use confirmed::Confirmed;
 pub(super) use confirmed::Inventory;
+use queue::Queue;
 pub use report::{Cause, Refusal, Row, SyncReport, Unsynced};
 pub(super) use write::Write;
 
@@ -40,8 +42,8 @@ const RETRIES_PER_PAUSE: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct SyncState {
     confirmed: Confirmed,
-    /// By row, and whether the change removes it.
-    retries: BTreeMap<(Row, bool), Retry>,
+    queue: Queue,
+    retries: BTreeMap<Key, Retry>,
     /// Why the last request has reached no leader.
     pub(super) outage: Option<Refusal>,
     /// Why the last read was refused or incomplete.
@@ -69,10 +71,12 @@ struct Retry {
 pub(super) struct Plan {
     /// Commands that may be sent at the same time.
     pub(super) writes: Vec<Write>,
-    /// Whether they would overwrite tags that others may have set in the catalog since the last read.
+    /// Whether they would do harm if somebody else has changed the catalog since the last read.
     pub(super) needs_read: bool,
     /// Whether they have bad news.
     pub(super) is_urgent: bool,
+    /// The version of the table up to which all changes have been tried.
+    pub(super) attempted: u64,
     /// When the next refused change is due.
     pub(super) retry_at: Option<Instant>,
 }
@@ -85,7 +89,10 @@ pub(super) struct Pacing<'a> {
     pub(super) random: &'a dyn Random,
 }
 
-fn key(change: &Change) -> (Row, bool) {
+/// A row, and whether the change removes it.
+type Key = (Row, bool);
+
+fn key(change: &Change) -> Key {
     (change.row.clone(), change.content == Content::Removal)
 }
 
@@ -96,7 +103,7 @@ impl SyncState {
     }
 
     /// The most urgent changes that are due, as commands. Forgets the failures of changes that are no longer needed.
-    pub(super) fn plan(&mut self, table: &Table, now: Instant) -> Plan {
+    pub(super) fn plan(&mut self, table: &Table, version: u64, now: Instant) -> Plan {
         let mut due = self.changes(table);
         let mut before = std::mem::take(&mut self.retries);
         let mut plan = Plan::default();
@@ -114,8 +121,7 @@ impl SyncState {
                 later.is_none()
             });
         }
-        let first = due.iter().map(|change| change.priority).min();
-        due.retain(|change| Some(change.priority) == first);
+        plan.attempted = self.queue.choose(&mut due, version);
         // Changes that have failed before do not take the place of others.
         due.sort_by_key(|change| self.retry_of(change).is_some_and(|retry| retry.is_refused));
         let (mut batches, mut rows) = (Vec::<Write>::new(), 0);
@@ -125,14 +131,16 @@ impl SyncState {
             }
             rows += change.rows();
             plan.is_urgent |= change.is_bad_news;
-            plan.needs_read |= self.may_overwrite_tags(&change);
+            plan.needs_read |= self.needs_read(table, &change);
             let tried = self
                 .retry_of(&change)
                 .map_or(0, |retry| retry.attempt.len());
             let token = change.tokens[tried].clone();
             let is_alone = !matches!(change.content, Content::Rows { .. })
                 || self.retries.contains_key(&key(&change));
-            let batch = batches.iter_mut().rfind(|batch| batch.token == token);
+            let batch = batches.iter_mut().rfind(|batch| {
+                batch.token == token && batch.changes[0].priority == change.priority
+            });
             match batch.filter(|batch| !is_alone && batch.rows() < COMMAND_ROWS) {
                 Some(batch) => batch.changes.push(change),
                 None => {
@@ -149,6 +157,7 @@ impl SyncState {
             }
         }
         plan.writes.append(&mut batches);
+        plan.writes.sort_by_key(|write| write.changes[0].priority);
         plan
     }
 
@@ -202,6 +211,7 @@ impl SyncState {
         }
         for change in &applied {
             write::log_applied(change);
+            self.queue.finish(change);
             self.retries.remove(&key(change));
         }
         self.confirmed
@@ -325,14 +335,24 @@ impl SyncState {
         })
     }
 
-    fn may_overwrite_tags(&self, change: &Change) -> bool {
+    fn needs_read(&self, table: &Table, change: &Change) -> bool {
         let Content::Rows {
             service: Some(own), ..
         } = &change.content
         else {
             return false;
         };
-        let theirs = || self.confirmed.services.get(&own.row.id);
-        own.row.enable_tag_override && theirs().is_some_and(|theirs| theirs.is_certain)
+        match self.confirmed.services.get(&own.row.id) {
+            Some(theirs) if !theirs.is_certain => false,
+            // Others may have set its tags.
+            Some(_) if own.row.enable_tag_override => true,
+            // If the node was deregistered, the write would create it again without its failing checks.
+            _ => {
+                self.unread.is_none()
+                    && table
+                        .checks_of("")
+                        .any(|check| check.row.status != CheckStatus::Passing)
+            }
+        }
     }
 }

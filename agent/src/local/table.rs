@@ -98,6 +98,8 @@ pub(super) struct Table {
     pub(super) node: Arc<Node>,
     pub(super) services: BTreeMap<String, LocalService>,
     pub(super) checks: BTreeMap<String, LocalCheck>,
+    /// While the agent starts: the ports that the sidecars from files had before, by ID.
+    pub(super) former_ports: BTreeMap<String, u16>,
     /// The IDs of the checks by service ID, which is empty for the node.
     check_ids: BTreeMap<String, BTreeSet<String>>,
 }
@@ -109,6 +111,7 @@ impl Table {
             node: Arc::new(node),
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
+            former_ports: BTreeMap::new(),
             check_ids: BTreeMap::new(),
         }
     }

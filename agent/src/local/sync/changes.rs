@@ -7,7 +7,7 @@ use super::confirmed::{Confirmed, Entry};
 use super::{Cause, Row};
 use crate::local::join::outer_join;
 use crate::local::table::{CatalogToken, LocalCheck, LocalService, Table};
-use agent_state::{Check, CheckStatus, Node, Service};
+use agent_state::{Check, CheckStatus, Node, SERF_HEALTH, Service};
 
 /// The order of writes. Between two of them, the catalog shows no instance as healthier than it was or will be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,10 +117,11 @@ pub(super) fn changes(
             }
         }
     }
-    let (mut obsolete, mut is_node_down) = (Vec::new(), false);
+    // The services, or the node, with a critical check that is refused.
+    let (mut obsolete, mut down) = (Vec::new(), BTreeSet::new());
     for (_, own, theirs) in outer_join(&table.checks, &confirmed.checks) {
         let Some(own) = own else {
-            obsolete.extend(theirs);
+            obsolete.extend(theirs.filter(|theirs| theirs.row.check_id != SERF_HEALTH));
             continue;
         };
         let service = own.row.service_id.as_str();
@@ -136,7 +137,7 @@ pub(super) fn changes(
             changing.insert(service);
         }
         if change.is_bad_news && own.row.status == CheckStatus::Critical {
-            is_node_down |= service.is_empty() && cause.is_some();
+            down.extend(cause.map(|_| service));
             // Servers before 0.5.0 let the agent's token remove an instance, but not report it as failed.
             if !service.is_empty() && cause == Some(Cause::Acl) {
                 removals.insert(Row::Service(service.to_owned()));
@@ -147,12 +148,21 @@ pub(super) fn changes(
     for change in all.iter().filter(|change| refused(change).is_some()) {
         removals.extend(change.outdates.iter().cloned());
     }
-    if is_node_down {
-        // Without the node's critical check, good news would put instances into service.
-        all.retain(|change| change.service_name.is_empty() || change.is_bad_news);
-    }
+    // Without those checks, good news would put instances into service.
+    all.retain(|change| match (&change.row, &change.content) {
+        _ if change.is_bad_news => true,
+        (Row::Check(_), Content::Rows { checks, .. })
+            if checks.iter().any(|one| down.contains(&*one.row.service_id)) =>
+        {
+            false
+        }
+        _ => change.service_name.is_empty() || !down.contains(""),
+    });
     all.extend(removals.into_iter().map(|row| diff.removal(row)));
-    obsolete.retain(|check| !changing.contains(check.row.service_id.as_str()));
+    obsolete.retain(|check| {
+        let service = check.row.service_id.as_str();
+        !changing.contains(service) && !down.contains("") && !diff.lacks_all_checks(service)
+    });
     all.extend(obsolete.into_iter().map(|check| Change {
         // The end of a critical check is good news, which must not overtake bad news.
         priority: Priority::Normal,
@@ -194,7 +204,7 @@ impl Diff<'_> {
     fn service(&self, own: &LocalService, theirs: Option<&Entry<Service>>) -> Change {
         let row = Row::Service(own.row.id.clone());
         let checks = || self.table.checks_of(&own.row.id);
-        let is_replaced = theirs.is_some_and(|theirs| !is_same_instance(&own.row, theirs));
+        let is_replaced = theirs.is_some_and(|theirs| !is_same_instance(&own.row, &theirs.row));
         let mut outdates: Vec<Row> = checks().filter_map(|check| self.moved(check)).collect();
         outdates.extend(is_replaced.then(|| row.clone()));
         let is_bad_news =
@@ -229,8 +239,10 @@ impl Diff<'_> {
             Priority::Normal
         };
         let mut tokens = self.tokens(own.token.as_ref(), &own.row.service_id);
-        // Good news needs the token of the registration.
-        if status == CheckStatus::Passing || theirs.is_some_and(|theirs| status < theirs.row.status)
+        // Good news needs the token of the registration, and so does a check that would overwrite the leader's.
+        if own.row.check_id == SERF_HEALTH
+            || status == CheckStatus::Passing
+            || theirs.is_some_and(|theirs| status < theirs.row.status)
         {
             tokens.truncate(1);
         }
@@ -291,8 +303,18 @@ impl Diff<'_> {
     /// The check in the catalog, if it belongs to another service there. To overwrite it needs permissions for both.
     fn moved(&self, own: &LocalCheck) -> Option<Row> {
         let id = &own.row.check_id;
-        let has_moved = self.confirmed.checks.contains_key(id) && self.listed(own).is_none();
+        let has_moved = id != SERF_HEALTH
+            && self.confirmed.checks.contains_key(id)
+            && self.listed(own).is_none();
         has_moved.then(|| Row::Check(id.clone()))
+    }
+
+    /// Whether a service has checks, of which the catalog has none.
+    fn lacks_all_checks(&self, service: &str) -> bool {
+        let mut checks = self.table.checks_of(service).peekable();
+        !service.is_empty()
+            && checks.peek().is_some()
+            && checks.all(|own| self.listed(own).is_none())
     }
 
     fn is_worse(&self, own: &LocalCheck) -> bool {
@@ -322,11 +344,9 @@ fn is_same_service(own: &LocalService, theirs: &Entry<Service>) -> bool {
         && Some(&own.defined_tags) == theirs.defined_tags.as_ref()
 }
 
-/// Whether the catalog's row leads to the registered instance, as far as that is known.
-fn is_same_instance(own: &Service, theirs: &Entry<Service>) -> bool {
-    let row = &theirs.row;
-    own.service == row.service
-        && (!theirs.is_certain || (own.address == row.address && own.port == row.port))
+/// Whether the catalog's row leads to the registered instance.
+fn is_same_instance(own: &Service, theirs: &Service) -> bool {
+    (&own.service, &own.address, own.port) == (&theirs.service, &theirs.address, theirs.port)
 }
 
 fn is_same_check(own: &LocalCheck, theirs: &Entry<Check>) -> bool {

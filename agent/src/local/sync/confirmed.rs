@@ -52,11 +52,22 @@ impl From<&LocalCheck> for Entry<Check> {
 }
 
 impl<T: PartialEq> Entry<T> {
-    /// A row that was read. `origin` has the token and tags of its registration.
-    fn read(row: T, is_certain: bool, own: Option<&Arc<T>>, origin: Option<Self>) -> Self {
+    /// A row that was read, with the token and tags of `origin`. If it is redacted, `is_original` recognizes its content.
+    fn read(
+        row: T,
+        is_original: Option<impl Fn(&T) -> bool>,
+        own: Option<&Arc<T>>,
+        origin: Option<Self>,
+    ) -> Self {
+        let mut known = own.into_iter().chain(origin.as_ref().map(|one| &one.row));
+        let (row, is_certain) =
+            match is_original.map(|is_original| known.find(|one| is_original(one))) {
+                None => (reuse(own, row), true),
+                Some(Some(original)) => (original.clone(), true),
+                Some(None) => (Arc::new(row), false),
+            };
         let (token, defined_tags) =
             origin.map_or((None, None), |one| (one.token, one.defined_tags));
-        let row = reuse(own, row);
         Self {
             row,
             token,
@@ -103,7 +114,7 @@ impl Confirmed {
                 continue;
             }
             let origin = before.services.get(id).cloned().or(own);
-            if let Some(origin) = origin.as_ref().filter(|_| !theirs.is_redacted()) {
+            if let Some(origin) = &origin {
                 table.adopt_catalog_values(&theirs, origin.defined_tags.as_ref());
             }
             let row = Service {
@@ -112,10 +123,11 @@ impl Confirmed {
                 ..Service::clone(&theirs)
             };
             let own = table.services.get(id).map(|own| &own.row);
-            self.services.insert(
-                id.clone(),
-                Entry::read(row, !theirs.is_redacted(), own, origin),
-            );
+            let is_original = theirs
+                .is_redacted()
+                .then_some(|one: &Service| one.redacted() == *theirs);
+            self.services
+                .insert(id.clone(), Entry::read(row, is_original, own, origin));
         }
         for theirs in checks {
             let id = &theirs.check_id;
@@ -130,7 +142,10 @@ impl Confirmed {
                 modify_index: 0,
                 ..Check::clone(&theirs)
             };
-            let entry = Entry::read(row, !theirs.is_redacted(), own.map(|own| &own.row), origin);
+            let is_original = theirs
+                .is_redacted()
+                .then_some(|one: &Check| one.redacted() == *theirs);
+            let entry = Entry::read(row, is_original, own.map(|own| &own.row), origin);
             self.checks.insert(id.clone(), entry);
         }
     }

@@ -28,7 +28,9 @@ impl Table {
                 None => addresses.retain(|name, _| name != CONSUL_VIRTUAL),
             }
         }
+        let shows_tags = theirs.enable_tag_override || !theirs.is_redacted();
         if own.row.enable_tag_override
+            && shows_tags
             && written_tags == Some(&own.defined_tags)
             && own.row.tags != theirs.tags
         {

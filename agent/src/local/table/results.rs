@@ -238,6 +238,8 @@ impl LocalCheck {
     fn apply_thresholds(&mut self, result: CheckStatus) -> Option<CheckStatus> {
         let definition = &self.definition;
         match result {
+            // An alias has one result for each change, and no repeated ones to count.
+            _ if matches!(definition.kind, Kind::Alias { .. }) => Some(result),
             CheckStatus::Passing | CheckStatus::Warning => {
                 self.successes = self.successes.saturating_add(1);
                 self.failures = 0;

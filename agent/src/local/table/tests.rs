@@ -125,7 +125,7 @@ impl TestTable {
     }
 
     fn next_writes(&mut self) -> Vec<Write> {
-        self.state.plan(&self.table, self.now).writes
+        self.state.plan(&self.table, 0, self.now).writes
     }
 
     fn send(&mut self, writes: Vec<Write>) {
@@ -644,7 +644,7 @@ fn reload_keeps_tags_that_the_catalog_has() {
     // Another port is written with the tags that were set in the meantime.
     set_in_catalog(&mut test, 1, "newer");
     assert!(!reload(&mut test, &open(2, "file")));
-    assert!(test.state.plan(&test.table, test.now).needs_read);
+    assert!(test.state.plan(&test.table, 0, test.now).needs_read);
     assert_eq!(test.sync(), 1);
     let row = |test: &TestTable| {
         let row = &test.table.services["open"].row;

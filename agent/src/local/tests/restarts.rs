@@ -189,3 +189,16 @@ async fn full_disk_takes_bad_news_and_refuses_registrations() {
     assert_eq!(ids(&local).0, ["web"]);
     assert_eq!(local.check(NODE_MAINTENANCE).unwrap().row.notes, "repairs");
 }
+
+#[tokio::test]
+async fn sidecars_from_files_keep_their_ports() {
+    let agent = TestAgent::new();
+    let files = ["a", "b"].map(
+        |name| json!({"name": name, "connect": {"sidecar_service": {"check": {"ttl": "1h"}}}}),
+    );
+    agent.restart(&files[1..]).await;
+    let local = agent.restart(&files).await;
+    let ports =
+        ["a-sidecar-proxy", "b-sidecar-proxy"].map(|id| local.service(id).unwrap().row.port);
+    assert_eq!(ports, [21001, 21000]);
+}

@@ -23,6 +23,17 @@ impl TestTable {
         self.table.heartbeat(id, status, "", self.now, 0).unwrap();
     }
 
+    /// A write of somebody else.
+    fn register(&mut self, services: Vec<agent_state::Service>, checks: Vec<Check>) {
+        let (node, skip_node_update) = (Self::own(), true);
+        self.apply(Command::Register(Box::new(agent_state::Register {
+            node,
+            skip_node_update,
+            services,
+            checks,
+        })));
+    }
+
     fn unsynced(&self) -> Vec<(Row, Cause, bool)> {
         let rows = self.state.report(&self.table).rows.into_iter();
         rows.map(|one| (one.row, one.refusal.cause, one.is_bad_news))
@@ -239,4 +250,94 @@ fn rows_of_another_node_with_this_name_are_left_alone() {
         (test.passing("web"), test.unsynced()),
         (1, vec![(Row::Node, Cause::Rejected, false)])
     );
+}
+
+#[test]
+fn stream_of_deregistrations_starves_no_other_change() {
+    let mut test = TestTable::new();
+    (0..6).for_each(|n| test.put_passing(&n.to_string()));
+    test.sync();
+    test.report("0", Critical);
+    test.put_passing("new");
+    let mut attempted = 0;
+    for version in 1..6 {
+        test.table.drop_service(&version.to_string(), test.now);
+        let plan = test.state.plan(&test.table, version, test.now);
+        attempted = plan.attempted;
+        assert!(attempted == 0 || (test.passing("0"), test.passing("new")) == (0, 1));
+        test.send(plan.writes);
+    }
+    assert!(attempted > 0);
+}
+
+#[test]
+fn agent_token_does_not_overwrite_the_check_of_the_leader() {
+    let mut test = TestTable::with_acls();
+    let serf = Check {
+        check_id: agent_state::SERF_HEALTH.into(),
+        status: Passing,
+        ..Check::default()
+    };
+    let id = serf.check_id.clone();
+    test.register(vec![], vec![serf]);
+    test.put_passing("web");
+    test.push();
+    test.check(json!({"Name": id, "ServiceID": "web", "TTL": "1h"}));
+    test.sync();
+    assert_eq!(test.in_catalog(&id).unwrap().0, Passing);
+}
+
+#[test]
+fn rows_that_the_agent_may_not_read_are_compared_all_the_same() {
+    let mut test = TestTable::with_acls();
+    let web = |port: u16, tag: &str| json!({"Name": "web", "Token": "web", "Port": port, "Tags": [tag], "EnableTagOverride": true, "Check": {"TTL": "1h", "Status": "passing"}});
+    test.put(web(1, "own"));
+    test.push();
+    test.register(vec![service(web(1, "theirs")).service], vec![]);
+    test.sync();
+    assert_eq!(*test.table.services["web"].row.tags, ["theirs"]);
+    test.deleted.push("web");
+    test.state = SyncState::default();
+    assert_eq!((test.sync(), test.passing("web")), (0, 1));
+    test.put(web(2, "own"));
+    test.state = SyncState::default();
+    test.sync();
+    assert_eq!(test.passing("web"), 0, "the old port is not served");
+}
+
+#[test]
+fn last_check_stays_until_its_replacement_is_accepted() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.deleted.push("web");
+    test.check(json!({"Name": "new", "ServiceID": "web", "TTL": "1h", "Status": "passing"}));
+    test.table.drop_check("web", test.now);
+    test.push();
+    assert!(test.in_catalog("web").is_some());
+}
+
+#[test]
+fn good_news_waits_for_a_refused_failure_of_its_instance() {
+    let mut test = TestTable::new();
+    test.put_passing("web");
+    test.report("web", Critical);
+    test.sync();
+    test.refuse = |command| {
+        format!("{command:?}")
+            .contains("second")
+            .then_some(Error::RateExceeded)
+    };
+    test.check(json!({"Name": "second", "ServiceID": "web", "TTL": "1h"}));
+    test.report("web", Passing);
+    test.push_without_serving("web");
+}
+
+#[test]
+fn new_instance_of_a_failing_node_is_preceded_by_a_read() {
+    let mut test = TestTable::new();
+    test.check(json!({"Name": "of the node", "TTL": "1h"}));
+    test.sync();
+    test.put_passing("web");
+    assert!(test.state.plan(&test.table, 0, test.now).needs_read);
 }

@@ -1,6 +1,7 @@
 //! The rows of a node as its agent sees them, if its token may remove them but not read them.
 
 use super::{Check, Service};
+use crate::store::virtual_ips::CONSUL_VIRTUAL;
 
 /// Id and name of the service whose instances are the servers.
 pub const SERVERS_SERVICE: &str = "consul";
@@ -13,10 +14,27 @@ impl Service {
             && self.meta.contains_key("raft_version")
     }
 
-    /// Only its ID and name.
+    /// Only what identifies the instance, tags that others may set, and a checksum of the rest in place of `create_index`.
     #[must_use]
     pub fn redacted(&self) -> Self {
+        let mut registered = Self {
+            create_index: 0,
+            modify_index: 0,
+            ..self.clone()
+        };
+        registered
+            .tagged_addresses
+            .retain(|name, _| name != CONSUL_VIRTUAL);
         Self {
+            create_index: checksum(&registered),
+            tags: if self.enable_tag_override {
+                self.tags.clone()
+            } else {
+                Default::default()
+            },
+            enable_tag_override: self.enable_tag_override,
+            address: self.address.clone(),
+            port: self.port,
             id: self.id.clone(),
             service: self.service.clone(),
             ..Self::default()
@@ -30,10 +48,16 @@ impl Service {
 }
 
 impl Check {
-    /// Only its ID, service and status.
+    /// Only its ID, service and status, and a checksum of the rest in place of `create_index`.
     #[must_use]
     pub fn redacted(&self) -> Self {
         Self {
+            create_index: checksum(&Self {
+                node: String::new(),
+                create_index: 0,
+                modify_index: 0,
+                ..self.clone()
+            }),
             check_id: self.check_id.clone(),
             service_id: self.service_id.clone(),
             service_name: self.service_name.clone(),
@@ -46,4 +70,10 @@ impl Check {
     pub fn is_redacted(&self) -> bool {
         self.modify_index == 0
     }
+}
+
+fn checksum(row: &impl serde::Serialize) -> u64 {
+    let mut bytes = Vec::new();
+    crate::encoding::append(row, &mut bytes);
+    crc32c::crc32c(&bytes).into()
 }
