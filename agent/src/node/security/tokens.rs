@@ -111,12 +111,15 @@ impl Node {
         let _one = self.inner.changing_tokens.lock();
         let mut tokens = Tokens::clone(&self.inner.tokens.load());
         *token_use.secret_mut(&mut tokens) = Secret(secret.to_owned());
-        self.set_tokens(tokens.clone());
+        self.set_tokens(tokens);
         self.local().retry_denied();
         let Some(file) = self.tokens_file() else {
             return Ok(());
         };
-        let text = serde_json::to_vec(&tokens).map_err(|e| Error::Refused(e.to_string()))?;
+        // Configured tokens stay out of the file, or a reload could no longer change them.
+        let mut persisted = with_persisted(&*self.inner.env.disk, &file, &Tokens::default());
+        *token_use.secret_mut(&mut persisted) = Secret(secret.to_owned());
+        let text = serde_json::to_vec(&persisted).map_err(|e| Error::Refused(e.to_string()))?;
         let written = write_atomic(&*self.inner.env.disk, &file, &text);
         written.map_err(|error| {
             Error::Refused(format!(

@@ -24,7 +24,7 @@ fn get(cluster: &Cluster, agent: &str, path: &str) -> Value {
 /// A token, as its secret and its accessor.
 fn token(cluster: &Cluster, body: &Value) -> [String; 2] {
     let token = put(cluster, "A", "acl/token", ROOT, body);
-    ["SecretID", "AccessorID"].map(|field| token[field].as_str().unwrap().to_owned())
+    ["SecretID", "AccessorID"].map(|field| token[field].as_str().expect("a string").to_owned())
 }
 
 fn delete_token(cluster: &Cluster, accessor: &str) {
@@ -66,7 +66,7 @@ fn wait_for_status(cluster: &Cluster, service: &str, wanted: &str) {
 fn wait_for_problem(cluster: &Cluster, severity: Option<&str>) -> Value {
     eventually(&format!("not-synced is {severity:?}"), || {
         let status = get(cluster, "D", "internal/ui/cluster");
-        let mut problems = status["Problems"].as_array().unwrap().iter();
+        let mut problems = status["Problems"].as_array().expect("a list").iter();
         let problem = problems
             .find(|one| one["Kind"] == "not-synced")
             .cloned()
@@ -208,4 +208,19 @@ fn client_that_gets_acls_before_the_servers_applies_its_default_policy() {
         );
         assert_eq!(reply.status, status, "{policy}");
     }
+}
+
+#[test]
+fn only_tokens_from_the_api_are_persisted() {
+    let (cluster, _) = server_and_client("enable_token_persistence = true");
+    put(
+        &cluster,
+        "D",
+        "agent/token/dns",
+        ROOT,
+        &json!({"Token": ROOT}),
+    );
+    let file = std::fs::read(cluster["D"].data.join("acl-tokens.json")).unwrap();
+    let file: Value = serde_json::from_slice(&file).unwrap();
+    assert_eq!((&file["dns"], &file["agent"]), (&json!(ROOT), &json!("")));
 }
