@@ -17,8 +17,10 @@ pub(crate) enum Kind {
     Addition,
     /// Any other write.
     Write,
-    /// The renewal of a session, or [`Store::is_recovery`]. A flood of others must cost neither locks nor instances.
+    /// The renewal of a session. It writes nothing, and a flood of others must not cost its locks.
     Renewal,
+    /// See [`Store::is_recovery`]. A flood of other writes must not keep an instance out of service.
+    Recovery,
     /// See [`Store::worsens_health`].
     BadNews,
     /// Requests that the cluster needs to work, or that show its state.
@@ -36,11 +38,13 @@ pub(crate) struct Rules {
     pub(crate) rate: Option<ServerRate>,
 }
 
-/// One of the two rates of a server.
+/// One of the rates of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ServerRate {
     Read,
     Write,
+    /// As high as the rate of writes, and counted apart from it.
+    Recovery,
 }
 
 /// An operation, as metrics and logs name it.
@@ -97,6 +101,7 @@ impl Operation {
             Kind::Read => (false, true, Some(ServerRate::Read)),
             Kind::Addition => (true, true, Some(ServerRate::Write)),
             Kind::Write => (false, true, Some(ServerRate::Write)),
+            Kind::Recovery => (false, true, Some(ServerRate::Recovery)),
             Kind::Renewal => (false, true, None),
             Kind::BadNews | Kind::Exempt => (false, false, None),
         };
@@ -111,7 +116,7 @@ impl Operation {
     pub(crate) fn of_write(command: &Command, store: &Store) -> Self {
         let mut operation = Self::of_command(command);
         if store.is_recovery(command) {
-            operation.kind = Kind::Renewal;
+            operation.kind = Kind::Recovery;
         }
         operation.or_bad_news(store.worsens_health(command))
     }
@@ -366,6 +371,13 @@ mod tests {
                 "Bad news",
                 Operation::of_command(&deregister).or_bad_news(true),
             ),
+            (
+                "Recoveries",
+                Operation {
+                    kind: Kind::Recovery,
+                    ..INTERNAL
+                },
+            ),
             ("Operation", Operation::GRANT),
         ] {
             let rules = operation.rules();
@@ -378,6 +390,7 @@ mod tests {
             let shared = match rules.rate {
                 Some(ServerRate::Read) => "read rate",
                 Some(ServerRate::Write) => "write rate",
+                Some(ServerRate::Recovery) => "a second write rate",
                 None => "pass",
             };
             let row = format!("| {title} | {quota} | {client} | {shared} |");

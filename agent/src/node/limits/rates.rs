@@ -93,6 +93,7 @@ struct Requests {
     limits: Limits,
     reads: Option<Mutex<Bucket>>,
     writes: Option<Mutex<Bucket>>,
+    recoveries: Option<Mutex<Bucket>>,
 }
 
 struct Calls {
@@ -111,6 +112,7 @@ impl Requests {
         let bucket = |rate: Option<f64>| rate.map(Bucket::with_ten_second_burst).map(Mutex::new);
         Self {
             reads: bucket(limits.rates.read_rate),
+            recoveries: bucket(limits.rates.write_rate),
             writes: bucket(limits.rates.write_rate),
             limits,
         }
@@ -141,6 +143,7 @@ impl Requests {
         let (bucket, name) = match operation.rules().rate {
             Some(ServerRate::Read) => (&self.reads, "global/read"),
             Some(ServerRate::Write) => (&self.writes, "global/write"),
+            Some(ServerRate::Recovery) => (&self.recoveries, "global/write"),
             None => return Verdict::Within,
         };
         match bucket {
@@ -334,7 +337,7 @@ impl Rates {
         let exceeded = Exceeded {
             operation,
             limit: match operation.rules().rate {
-                Some(ServerRate::Write) => "ip/write",
+                Some(ServerRate::Write | ServerRate::Recovery) => "ip/write",
                 Some(ServerRate::Read) | None => "ip/read",
             },
             mode,
@@ -368,7 +371,7 @@ impl Rates {
         match (mode, operation.rules().rate) {
             (RequestMode::Disabled | RequestMode::Permissive, _) => Ok(()),
             // No other server can apply a write.
-            (RequestMode::Enforcing, Some(ServerRate::Write)) if leads() => {
+            (RequestMode::Enforcing, Some(rate)) if rate != ServerRate::Read && leads() => {
                 Err(Error::LeaderRateExceeded)
             }
             (RequestMode::Enforcing, _) => Err(Error::RateExceeded),

@@ -76,15 +76,25 @@ impl Store {
         is_worse
     }
 
-    /// Whether a command changes only existing checks, and makes one of them better.
+    /// Whether a command changes only existing checks, and makes one of them better; or moves an instance to another
+    /// address or port.
     pub fn is_recovery(&self, command: &Command) -> bool {
         let Command::Register(register) = command else {
             return false;
         };
         let row = self.tables.catalog.node_row(&register.node.node);
         let old = |check: &Check| Some(row?.checks.get(&check.check_id)?.status);
+        let has_moved = |new: &Service| {
+            let old = row.and_then(|row| row.services.get(new.id.as_str()));
+            old.is_some_and(|old| (&old.address, old.port) != (&new.address, new.port))
+        };
+        if register.checks.iter().any(|check| old(check).is_none()) {
+            return false;
+        }
+        if !register.services.is_empty() && register.services.iter().all(has_moved) {
+            return true;
+        }
         self.changes_only_checks(register)
-            && register.checks.iter().all(|check| old(check).is_some())
             && register
                 .checks
                 .iter()

@@ -225,3 +225,13 @@ fn an_address_over_its_limit_is_refused_unless_it_is_a_server() {
     rates.set_source_limits(Vec::new());
     assert_eq!(ask(false), Ok(()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn recoveries_have_a_write_rate_of_their_own() {
+    let rates = server(limits(RequestMode::Enforcing, None, Some(0.1)));
+    let kind = crate::node::limits::operations::Kind::Recovery;
+    for operation in [WRITE, Operation { kind, ..WRITE }] {
+        assert_eq!(ask(&rates, operation), Ok(()));
+        assert_eq!(ask(&rates, operation), Err(Error::RateExceeded));
+    }
+}

@@ -151,9 +151,9 @@ fn changes_of_health_are_recognized_beside_an_unchanged_service() {
     // Bad news, a recovery, a redundant check.
     for (port, checks, wanted) in [
         (1, vec![check("a", Critical)], [true, false, false]),
-        (2, vec![check("a", Critical)], [false; 3]),
+        (2, vec![check("a", Critical)], [false, true, false]),
         (1, vec![check("a", Passing)], [false, true, false]),
-        (2, vec![check("a", Passing)], [false; 3]),
+        (2, vec![check("a", Passing)], [false, true, false]),
         (1, vec![check("b", Critical)], [true, false, false]),
         (1, vec![check("b", Warning)], [true, false, true]),
         (
