@@ -72,7 +72,7 @@ impl Draw {
             servers: if one_in(16) { 3 } else { 1 },
             agents: if one_in(6) { SERVER } else { NEIGHBOUR },
             agent_token: agent_tokens.get(random.below(5) as usize).copied(),
-            token_ttl: if one_in(3) { "1s" } else { "30s" },
+            token_ttl: if one_in(3) { "1s" } else { "1h" },
         };
         let tokens = [Token::Person, Token::Expiring, Token::Web, Token::Db];
         let tokens = tokens.into_iter().filter(|_| setup.agent_token.is_some());

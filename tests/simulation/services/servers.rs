@@ -63,6 +63,8 @@ impl Run {
                 "enabled": true,
                 "default_policy": "deny",
                 "token_ttl": self.setup.token_ttl,
+                // With any other policy, only TTL reports use a stale token without waiting for absent servers.
+                "down_policy": "async-cache",
                 "tokens": tokens,
             });
         }
