@@ -40,6 +40,7 @@ pub(crate) fn problems(
     );
     found.extend(local::problems(observed));
     found.extend(sync::not_stored(observed));
+    found.extend(sync::not_loaded(observed));
     found.extend(alarms::problems(observed));
     match &observed.health {
         // Any other explanation would be a guess.

@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -170,7 +170,7 @@ pub struct Local {
 struct Inner {
     env: Env,
     settings: Settings,
-    /// Locked last, and never across a call to the disk once the agent runs.
+    /// Locked after `sync` and `runners`, and never across a call to the disk once the agent runs.
     table: Mutex<Table>,
     sync: Mutex<sync::SyncState>,
     /// Incremented at each change.
@@ -181,6 +181,10 @@ struct Inner {
     /// `None` without a data directory.
     persistence: Arc<tokio::sync::Mutex<Option<Persistence>>>,
     store_error: watch::Sender<Option<String>>,
+    /// The files of definitions that could not be loaded at the start.
+    damaged: Mutex<Vec<PathBuf>>,
+    /// Tells each registration that waits for the disk what is deregistered meanwhile.
+    registrations: Mutex<Vec<mpsc::UnboundedSender<Row>>>,
     runners: Mutex<BTreeMap<String, run::Runner>>,
     servers: watch::Sender<Option<Arc<dyn Servers>>>,
     stop: CancellationToken,
@@ -215,6 +219,8 @@ impl Local {
                 wants_full_sync: AtomicBool::new(false),
                 persistence: Arc::new(persistence.into()),
                 store_error: watch::Sender::new(None),
+                damaged: Mutex::default(),
+                registrations: Mutex::default(),
                 runners: Mutex::default(),
                 servers: watch::Sender::new(None),
                 stop: CancellationToken::new(),
@@ -333,7 +339,7 @@ impl Local {
     fn update<T>(&self, change: impl FnOnce(&mut Table, Instant) -> T) -> T {
         let outcome = change(&mut self.table(), Instant::now());
         self.changed();
-        self.reconcile_runners(|_, _| None);
+        self.reconcile_runners(|_| None);
         outcome
     }
 }

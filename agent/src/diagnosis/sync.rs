@@ -28,6 +28,29 @@ pub(super) fn not_stored(observed: &ClusterObservations) -> Option<Problem> {
     ))
 }
 
+pub(super) fn not_loaded(observed: &ClusterObservations) -> Option<Problem> {
+    let files: Vec<_> = observed
+        .damaged_files
+        .iter()
+        .map(|path| path.to_string_lossy())
+        .collect();
+    let (node, names) = (&observed.node, list(&files));
+    let what = format!(
+        "The agent on {node} could not load {names}, so it lacks these services and checks. An instance without its check counts as healthy."
+    );
+    let remedy = format!(
+        "On {node}, repair these files, or delete them and register their services and checks again. The agent's log says what is wrong with each. Then restart the agent."
+    );
+    (!files.is_empty()).then(|| {
+        Problem::new(
+            Kind::NotStored,
+            Severity::Warning,
+            what,
+            vec![Step::manual(remedy)],
+        )
+    })
+}
+
 fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
     let (node, report) = (&observed.node, &observed.sync);
     let mut rows: Vec<&Unsynced> = report
@@ -62,11 +85,18 @@ fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
             "operator usage state",
             &[],
         )],
-        Cause::Limit => vec![Step::agent(
-            "Stop the program that uses up the rate of this token or address, or raise the limit. The agent retries by itself. Besides `limits.rpc_rate` and `limits.request_limits`, these apply:",
-            "operator limit",
-            &[],
-        )],
+        Cause::Limit => vec![
+            Step::agent(
+                "Find the program that uses up the rate, and stop it. The agent retries by itself:",
+                "top",
+                &["-sort=writes", "-once"],
+            ),
+            Step::agent(
+                "Or raise the limit: `limits.rpc_rate` of this agent, `limits.request_limits` of the servers, or one that this lists:",
+                "operator limit",
+                &[],
+            ),
+        ],
         Cause::Unavailable => vec![Step::manual(
             "The agent retries by itself. If this lasts, run `agent status` on the leader, and check the network to its server port.",
         )],

@@ -19,6 +19,10 @@ const HIDDEN_WAIT: Duration = Duration::from_secs(5);
 /// Pause after a failed query, plus a random time of up to the same length.
 const RETRY: Duration = Duration::from_millis(400);
 
+/// Output of a failing alias whose target only the agent's token may read.
+const WITHOUT_DETAILS: &str =
+    "The aliased node or service is failing or missing. Details need a token that can read it";
+
 /// Reports the health of the target at each change. It is read with the check's token, or else with the agent's.
 pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &str, service: &str) {
     let Some(servers) = local.wait_for_servers().await else {
@@ -41,7 +45,10 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
                 .await
             {
                 Ok(reply) => {
-                    if let Some(found) = health(&reply, node, service) {
+                    if let Some(mut found) = health(&reply, node, service) {
+                        if registered.as_ref() != Some(&token) && found.0 != CheckStatus::Passing {
+                            WITHOUT_DETAILS.clone_into(&mut found.1);
+                        }
                         (result, watch) = (found, Some((token, reply.index, WAIT)));
                         break;
                     }

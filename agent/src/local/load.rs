@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::definitions::{Definitions, Source};
 use super::persistence::Persistence;
 use super::table::{LastResult, Table};
-use super::{Error, Local, run};
+use super::{Error, Local, lock, run};
 use crate::service_definition::RawDefinition;
 use agent_state::CheckStatus;
 
@@ -75,6 +75,7 @@ impl Local {
         table.put(stored_checks, false, now);
         let maintenance = persistence.load_empty_maintenance(table)?;
         table.put(maintenance, false, now);
+        *lock(&self.inner.damaged) = persistence.damaged();
         let mut results = persistence.load_results(table, now)?;
         for (id, _) in table.checks.iter().filter(|(_, own)| !self.may_run(own)) {
             tracing::warn!(target: "agent", "{SCRIPT_DISABLED}: check={id}");

@@ -7,7 +7,7 @@ mod directory;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,6 +118,14 @@ impl Persistence {
             }
         }
         Ok(all)
+    }
+
+    /// The files of definitions that could not be loaded.
+    pub(super) fn damaged(&self) -> Vec<PathBuf> {
+        self.services
+            .ignored()
+            .chain(self.checks.ignored())
+            .collect()
     }
 
     /// Reads the ports of sidecars from files.
@@ -258,12 +266,15 @@ impl Persistence {
     }
 
     /// The content of a result needs no `fsync`, because a damaged one counts as critical. The directory needs one after a
-    /// change of status, or a power loss would bring back the earlier status.
+    /// change of status or an earlier deadline, or a power loss would undo that.
     fn write_results(&mut self, results: &Changes<LastResult>) -> io::Result<()> {
         let (now, unix_ms) = (Instant::now(), self.env.clock.unix_ms());
         let (mut written, mut needs_sync) = (Ok(()), false);
         for (id, result) in &results.writes {
             let stored = self.results.files.get(id).and_then(Option::as_ref);
+            needs_sync |= stored.is_none_or(|stored| {
+                stored.status != result.status || result.expires < stored.expires
+            });
             let stored = stored.map(|stored| stored.status);
             let left = result.expires.map(|at| at.saturating_duration_since(now));
             let file = ResultFile {
@@ -272,7 +283,6 @@ impl Persistence {
                 output: result.output.clone(),
                 expires_unix_ms: left.map_or(0, |left| unix_ms + left.as_millis() as u64),
             };
-            needs_sync |= stored != Some(result.status);
             let outcome = self.results.write_unsynced(id, result, &json!(file));
             if outcome.is_err() && stored.is_none_or(|stored| stored < result.status) {
                 self.results.leave_empty(id);

@@ -3,14 +3,20 @@
 //! A registration is stored first, and fails if the disk does. Every other change may be bad news, so it takes effect
 //! at once, and is stored as soon as the disk allows.
 
+use std::time::Duration;
+
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::definitions::Definitions;
 use super::sync::Row;
 use super::table::{NoHeartbeat, Table};
-use super::{Error, Local, maintenance};
+use super::{Error, Local, lock, maintenance};
 use crate::service_definition::{Kind, RawDefinition};
 use agent_state::CheckStatus;
+
+/// How long a TTL report waits for the disk. Its sender may have a failure to report next.
+const REPORT_STORE_WAIT: Duration = Duration::from_millis(500);
 
 impl Local {
     /// Registers a service, and the sidecar that its definition requests.
@@ -39,6 +45,7 @@ impl Local {
         add: impl FnOnce(&mut Definitions, &Table) -> Result<(), Error>,
         replace_checks: bool,
     ) -> Result<(), Error> {
+        let mut deregistered = self.watch_deregistrations();
         // Also keeps two registrations from choosing the same port.
         let mut persistence = self.inner.persistence.clone().lock_owned().await;
         let mut all = Definitions::default();
@@ -58,7 +65,15 @@ impl Local {
                 .map_or(Ok(()), |files| files.store_ahead(&all));
             if stored.is_ok() {
                 local.sync().retry(|row| rows.contains(row));
-                local.update(|table, now| table.put(all, replace_checks, now));
+                local.update(|table, now| {
+                    table.put(all, replace_checks, now);
+                    // These requests came later, but did not wait for the disk.
+                    while let Ok(row) = deregistered.try_recv() {
+                        if rows.contains(&row) {
+                            drop_row(table, &row, now);
+                        }
+                    }
+                });
             }
             local.store_blocking(&mut persistence);
             let what = rows.first().map(Row::to_string).unwrap_or_default();
@@ -74,7 +89,7 @@ impl Local {
     /// # Errors
     /// When the service does not exist.
     pub async fn deregister_service(&self, id: &str) -> Result<(), Error> {
-        if !self.update(|table, now| table.drop_service(id, now)) {
+        if !self.deregister(&Row::Service(id.to_owned())) {
             return Err(Error::UnknownService(id.to_owned()));
         }
         self.settle().await;
@@ -86,7 +101,7 @@ impl Local {
     /// # Errors
     /// When it does not exist.
     pub async fn deregister_check(&self, id: &str) -> Result<(), Error> {
-        if !self.update(|table, now| table.drop_check(id, now)) {
+        if !self.deregister(&Row::Check(id.to_owned())) {
             return Err(Error::UnknownCheck(id.to_owned()));
         }
         self.settle().await;
@@ -119,7 +134,7 @@ impl Local {
             if has_changed && !check.defers_output() {
                 let _ = tokio::time::timeout(ttl / 4, self.wait_for_catalog()).await;
             }
-            let _ = tokio::time::timeout(ttl / 4, self.store()).await;
+            let _ = tokio::time::timeout(REPORT_STORE_WAIT.min(ttl / 4), self.store()).await;
         }
         Ok(())
     }
@@ -159,9 +174,37 @@ impl Local {
         Ok(())
     }
 
+    /// Removes a row, also from registrations that wait for the disk. Returns whether the table had it.
+    fn deregister(&self, row: &Row) -> bool {
+        self.update(|table, now| {
+            let existed = drop_row(table, row, now);
+            // The caller's permission was checked only for a row that exists.
+            if existed {
+                lock(&self.inner.registrations).retain(|waiting| waiting.send(row.clone()).is_ok());
+            }
+            existed
+        })
+    }
+
+    fn watch_deregistrations(&self) -> mpsc::UnboundedReceiver<Row> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let mut registrations = lock(&self.inner.registrations);
+        registrations.retain(|waiting| !waiting.is_closed());
+        registrations.push(sender);
+        receiver
+    }
+
     /// Waits until disk and catalog have had their chance to follow the table.
     async fn settle(&self) {
         self.store().await;
         self.wait_for_catalog().await;
+    }
+}
+
+fn drop_row(table: &mut Table, row: &Row, now: Instant) -> bool {
+    match row {
+        Row::Service(id) => table.drop_service(id, now),
+        Row::Check(id) => table.drop_check(id, now),
+        Row::Node => false,
     }
 }

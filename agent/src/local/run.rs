@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::definitions::Source;
 use super::join::outer_join;
-use super::table::{Table, is_local_alias};
+use super::table::is_local_alias;
 use super::{Local, LocalCheck, alias, lock, probe};
 use crate::connection_limit::LimitWarning;
 use crate::service_definition::{CheckDefinition, Kind};
@@ -40,10 +40,7 @@ type FirstRun = mpsc::Sender<()>;
 
 impl Local {
     /// Starts and stops tasks, so that they match the table. The task of an unchanged check goes on.
-    pub(super) fn reconcile_runners(
-        &self,
-        first_run: impl Fn(&Table, &LocalCheck) -> Option<FirstRun>,
-    ) {
+    pub(super) fn reconcile_runners(&self, first_run: impl Fn(&LocalCheck) -> Option<FirstRun>) {
         let mut runners = lock(&self.inner.runners);
         if self.inner.stop.is_cancelled() {
             return;
@@ -55,7 +52,7 @@ impl Local {
                 (Some(own), Some(runner)) if Arc::ptr_eq(&own.definition, &runner.definition) => {}
                 (own, _) => changes.push((
                     id.clone(),
-                    own.map(|own| (own.definition.clone(), first_run(&table, own))),
+                    own.map(|own| (own.definition.clone(), first_run(own))),
                 )),
             }
         }
@@ -99,26 +96,16 @@ impl Local {
     }
 }
 
-/// Starts the checks after a start of the agent. Those that were healthy, and the network checks of the mesh, run before
-/// the first sync. Otherwise each restart would take their instances out of service for up to an interval.
+/// Starts the checks after a start of the agent. Those that were healthy run before the first sync, and so do network
+/// checks that are critical for lack of a result. Otherwise each restart would take instances out of service for up to
+/// an interval.
 pub(super) async fn start_checks(local: &Local, were_healthy: &BTreeSet<String>) {
     let (first_run, mut running) = mpsc::channel(1);
-    local.reconcile_runners(move |table, own| {
-        let CheckDefinition {
-            id,
-            service_id,
-            kind,
-            ..
-        } = &*own.definition;
-        let service = table.services.get(service_id);
-        let is_in_mesh = service.is_some_and(|own| agent_xds::identity(&own.row).is_some())
-            || table.with_sidecar(service_id).len() > 1;
-        let is_network = matches!(
-            kind,
-            Kind::Http(_) | Kind::Tcp { .. } | Kind::Grpc { .. } | Kind::H2ping { .. }
-        );
-        let is_early = were_healthy.contains(id)
-            || (is_in_mesh && is_network && own.row.status == CheckStatus::Critical);
+    local.reconcile_runners(move |own| {
+        let is_early = were_healthy.contains(&own.definition.id)
+            || (own.awaits_result
+                && own.row.status == CheckStatus::Critical
+                && !own.definition.runs_program());
         is_early.then(|| first_run.clone())
     });
     // A slow check has its initial status until it ends.
@@ -134,11 +121,8 @@ async fn check(local: Local, definition: Arc<CheckDefinition>, first_run: Option
     }
     if let Some(_running) = first_run {
         let (status, output) = probe_once(&local, &definition).await;
-        // A service that is starting, too, does not begin its time until deregistration by that.
-        let before = local.check(&definition.id).map(|own| own.row.status);
-        if status != CheckStatus::Critical || before != Some(status) {
-            local.report(&definition, status, &output);
-        }
+        local.report(&definition, status, &output);
+        local.table().excuse_failure(&definition.id);
     }
     // Random delay, so that checks that are defined together do not run together.
     tokio::time::sleep(local.inner.env.random.time_below(definition.interval)).await;

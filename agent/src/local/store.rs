@@ -1,9 +1,10 @@
 //! Drives [`Persistence`]: stores the changes of the table, and retries while the disk fails.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use super::Local;
 use super::persistence::Persistence;
+use super::{Local, lock};
 
 /// How long changes that no request waits for are collected.
 const DELAY: Duration = Duration::from_millis(50);
@@ -15,6 +16,11 @@ impl Local {
     /// Why the data directory lacks changes of services or checks, if it does.
     pub fn store_error(&self) -> Option<String> {
         self.inner.store_error.borrow().clone()
+    }
+
+    /// The files of services and checks that could not be loaded at the start.
+    pub fn damaged_files(&self) -> Vec<PathBuf> {
+        lock(&self.inner.damaged).clone()
     }
 
     /// Makes the data directory equal to the table, or records why that fails.

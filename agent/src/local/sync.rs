@@ -97,9 +97,12 @@ fn key(change: &Change) -> Key {
 }
 
 impl SyncState {
-    /// Takes in a read of the catalog.
-    pub(super) fn observe(&mut self, table: &mut Table, inventory: Inventory) {
-        self.confirmed.observe(table, inventory);
+    /// Takes in a read of the catalog; `None` if it was refused.
+    pub(super) fn observe(&mut self, table: &mut Table, inventory: Option<Inventory>) {
+        match inventory {
+            Some(inventory) => self.confirmed.observe(table, inventory),
+            None => self.confirmed.observe_nothing(table),
+        }
     }
 
     /// The most urgent changes that are due, as commands. Forgets the failures of changes that are no longer needed.

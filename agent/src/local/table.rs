@@ -63,6 +63,8 @@ pub struct LocalCheck {
     pub(super) source: Source,
     /// `None` if it uses the token of its service.
     pub(super) token: Option<CatalogToken>,
+    /// Whether the status is only the initial one of a check that the agent is going to run.
+    pub(super) awaits_result: bool,
     exposure: Exposure,
     /// When a changed output is written at the latest.
     output_due: Option<Instant>,
@@ -170,7 +172,7 @@ impl Table {
     }
 
     /// Ids of the service and of the sidecar that was registered with it, if any. Empty if the service does not exist.
-    pub(super) fn with_sidecar(&self, id: &str) -> Vec<String> {
+    fn with_sidecar(&self, id: &str) -> Vec<String> {
         let sidecar = sidecar_id(id);
         let is_sidecar = |own: &LocalService| own.sidecar;
         let mut ids = Vec::new();
@@ -261,6 +263,8 @@ impl Table {
             row: reuse(old.map(|old| &old.row), row),
             token: has_token.then(|| self.token_for(&definition.token, &source)),
             source,
+            awaits_result: !matches!(definition.kind, Kind::Ttl(_) | Kind::Maintenance)
+                && old.is_none_or(|old| old.awaits_result),
             exposure: old.map(|old| old.exposure.clone()).unwrap_or_default(),
             output_due: old.and_then(|old| old.output_due),
             expires: match definition.kind {

@@ -114,6 +114,15 @@ impl<T: Clone> Directory<T> {
         !self.damaged.is_empty() && self.damaged.contains(&self.file(id))
     }
 
+    /// The damaged files that nothing is going to replace.
+    pub(super) fn ignored(&self) -> impl Iterator<Item = PathBuf> {
+        let mut ignored = self.damaged.clone();
+        for (id, _) in self.files.iter().filter(|(_, content)| content.is_none()) {
+            ignored.remove(&self.file(id));
+        }
+        ignored.into_iter()
+    }
+
     /// Writes and syncs a temporary file for each write.
     pub(super) fn prepare(
         &self,

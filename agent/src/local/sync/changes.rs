@@ -139,7 +139,7 @@ pub(super) fn changes(
         if change.is_bad_news && own.row.status == CheckStatus::Critical {
             down.extend(cause.map(|_| service));
             // Servers before 0.5.0 let the agent's token remove an instance, but not report it as failed.
-            if !service.is_empty() && cause == Some(Cause::Acl) {
+            if !service.is_empty() && cause == Some(Cause::Acl) && !diff.is_unproven(own) {
                 removals.insert(Row::Service(service.to_owned()));
             }
         }
@@ -240,7 +240,8 @@ impl Diff<'_> {
         };
         let mut tokens = self.tokens(own.token.as_ref(), &own.row.service_id);
         // Good news needs the token of the registration, and so does a check that would overwrite the leader's.
-        if own.row.check_id == SERF_HEALTH
+        if self.is_unproven(own)
+            || own.row.check_id == SERF_HEALTH
             || status == CheckStatus::Passing
             || theirs.is_some_and(|theirs| status < theirs.row.status)
         {
@@ -315,6 +316,12 @@ impl Diff<'_> {
         !service.is_empty()
             && checks.peek().is_some()
             && checks.all(|own| self.listed(own).is_none())
+    }
+
+    /// Whether a listed check has had no result since the agent started. Its initial status must not use the agent's token:
+    /// without the token of its registration, a healthy instance could not return.
+    fn is_unproven(&self, own: &LocalCheck) -> bool {
+        own.awaits_result && self.listed(own).is_some()
     }
 
     fn is_worse(&self, own: &LocalCheck) -> bool {

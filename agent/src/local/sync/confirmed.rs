@@ -150,6 +150,14 @@ impl Confirmed {
         }
     }
 
+    /// Takes in a read that was refused. Tags that others may have set are not overwritten only because of that.
+    pub(super) fn observe_nothing(&mut self, table: &mut Table) {
+        let mut kept = self.services.clone();
+        kept.retain(|_, service| service.row.enable_tag_override);
+        self.observe(table, Inventory::default());
+        self.services.append(&mut kept);
+    }
+
     /// Records writes that the catalog has applied.
     pub(super) fn apply<'a>(&mut self, writes: impl Iterator<Item = (&'a Row, &'a Content)>) {
         let mut removed = BTreeSet::new();

@@ -14,10 +14,11 @@ impl Table {
         let results = self.checks.iter().filter_map(|(id, check)| {
             Some((id.clone(), self.health_of(self.alias_target(check)?)))
         });
-        for (id, (status, output)) in results.collect::<Vec<_>>() {
+        for (id, ((status, output), awaits_result)) in results.collect::<Vec<_>>() {
             let Some(check) = self.checks.get_mut(&id) else {
                 continue;
             };
+            check.awaits_result = awaits_result;
             check.track_critical(status, now);
             if check.row.status != status || check.row.output != output {
                 let row = Arc::make_mut(&mut check.row);
@@ -26,25 +27,30 @@ impl Table {
         }
     }
 
-    /// The worst of the checks of a service and the node, and of the services that their own aliases refer to.
-    fn health_of(&self, service: &str) -> (CheckStatus, String) {
+    /// The worst of the checks of a service and the node, and of the services that their own aliases refer to. With it,
+    /// whether only checks without a result are that bad.
+    fn health_of(&self, service: &str) -> ((CheckStatus, String), bool) {
         let (mut services, mut sources) = (vec![service, ""], Vec::new());
         let mut next = 0;
         while let Some(&service) = services.get(next) {
             next += 1;
             if !self.has_owner(service) {
-                return missing(service, &self.node.node);
+                return (missing(service, &self.node.node), false);
             }
             for check in self.checks_of(service) {
                 match self.alias_target(check) {
                     Some(target) if services.contains(&target) => {}
                     Some(target) => services.push(target),
-                    None => sources.push(&*check.row),
+                    None => sources.push(check),
                 }
             }
         }
-        sources.sort_by_key(|check| &check.check_id);
-        worst(sources.into_iter())
+        sources.sort_by_key(|check| &check.row.check_id);
+        let health = worst(sources.iter().map(|check| &*check.row));
+        let awaits_result = sources
+            .iter()
+            .all(|check| check.awaits_result || check.row.status < health.0);
+        (health, awaits_result)
     }
 
     /// The service that a check is a local alias of; empty for the node.

@@ -59,6 +59,15 @@ impl Table {
         self.set(id, status, output, now, random)
     }
 
+    /// Keeps a failure at the start of the agent from counting towards thresholds and deregistration: the service may be
+    /// starting, too.
+    pub(in crate::local) fn excuse_failure(&mut self, id: &str) {
+        if let Some(check) = self.checks.get_mut(id) {
+            check.critical_since = None;
+            check.successes = check.definition.success_before_passing;
+        }
+    }
+
     /// Sets a check's status and output, ignoring thresholds. Returns whether anything changed.
     fn set(
         &mut self,
@@ -97,11 +106,12 @@ impl Table {
             false if check.definition.has_output() => output.to_owned(),
             false => truncate(output, max),
         };
+        let is_first = std::mem::take(&mut check.awaits_result);
         let deregister_at = check.deregister_at();
         check.track_critical(status, now);
         if check.row.status == status && check.row.output == output {
             // The timers must learn of a new deadline.
-            return check.deregister_at() != deregister_at;
+            return is_first || check.deregister_at() != deregister_at;
         }
         let same_status = check.row.status == status;
         let row = Arc::make_mut(&mut check.row);
@@ -167,6 +177,7 @@ impl Table {
                 _ if result.status < check.row.status => continue,
                 _ => (result.status, result.output.clone()),
             };
+            check.awaits_result = false;
             let row = Arc::make_mut(&mut check.row);
             (row.status, row.output) = (status, output);
         }

@@ -190,10 +190,10 @@ impl TestTable {
         };
         self.state.observe(
             &mut self.table,
-            Inventory {
+            Some(Inventory {
                 found: found.pop(),
                 is_complete: !is_filtered,
-            },
+            }),
         );
     }
 

@@ -144,7 +144,12 @@ async fn service_with_a_damaged_check_waits_for_its_repair() {
     .await;
     let intact = agent.env.disk.read(Path::new("/data/checks/a")).unwrap();
     write(&agent, "/data/checks/a", "{");
-    assert_eq!(ids(&agent.restart(&[]).await), (vec![], vec![]));
+    let local = agent.restart(&[]).await;
+    assert_eq!(ids(&local), (vec![], vec![]));
+    assert_eq!(
+        local.damaged_files(),
+        ["/data/services/web", "/data/checks/a"].map(Path::new)
+    );
     write(&agent, "/data/checks/a", str::from_utf8(&intact).unwrap());
     assert_eq!(ids(&agent.restart(&[]).await).1, ["a", "b"]);
 }
@@ -201,4 +206,15 @@ async fn sidecars_from_files_keep_their_ports() {
     let ports =
         ["a-sidecar-proxy", "b-sidecar-proxy"].map(|id| local.service(id).unwrap().row.port);
     assert_eq!(ports, [21001, 21000]);
+}
+
+#[tokio::test]
+async fn registration_that_waits_for_the_disk_does_not_undo_a_later_deregistration() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    register(&local, "web").await;
+    let busy_disk = local.inner.persistence.lock().await;
+    let (_, deregistered, ()) = tokio::join!(biased; register(&local, "web"), local.deregister_service("web"), async { drop(busy_disk) });
+    deregistered.unwrap();
+    assert!(local.service("web").is_none() && agent.restart(&[]).await.service("web").is_none());
 }

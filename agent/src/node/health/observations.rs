@@ -71,6 +71,8 @@ pub struct ClusterObservations {
     pub sync: SyncReport,
     /// Why the data directory lacks changes of them, if it does.
     pub store_error: Option<String>,
+    /// The files of services and checks that this agent could not load.
+    pub damaged_files: Vec<std::path::PathBuf>,
     /// This agent's alarms.
     pub alarms: Vec<(Alarm, Cause)>,
     /// The datacenters in which this server knows no living server.
@@ -143,6 +145,7 @@ impl Node {
             observations.datacenter.clone_from(&config.datacenter);
             observations.sync = node.visible_sync_report().await;
             observations.store_error = node.local().store_error();
+            observations.damaged_files = node.local().damaged_files();
             observations.has_acls = config.acl.enabled;
             observations.owner = crate::pod::of_process();
             observations.disk_stall = node.env().disk.activity().stall();

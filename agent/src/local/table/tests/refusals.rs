@@ -341,3 +341,37 @@ fn new_instance_of_a_failing_node_is_preceded_by_a_read() {
     test.put_passing("web");
     assert!(test.state.plan(&test.table, 0, test.now).needs_read);
 }
+
+#[test]
+fn initial_status_after_a_restart_is_not_sent_with_the_agent_token() {
+    for (result, passing) in [(Passing, 1), (Critical, 0)] {
+        let mut test = TestTable::with_acls();
+        let checks =
+            json!([{"CheckID": "up", "TCP": "h:1", "Interval": "1s"}, {"AliasService": "web"}]);
+        let web = json!({"Name": "web", "Token": "web", "Checks": checks});
+        test.put(web.clone());
+        test.table.report("up", Passing, "", test.now, 0);
+        test.push();
+        test.deleted.push("web");
+        test.table.drop_service("web", test.now);
+        test.put(web);
+        test.state = SyncState::default();
+        test.sync();
+        assert!(test.table.report("up", result, "", test.now, 0));
+        test.push();
+        assert_eq!(test.passing("web"), passing);
+    }
+}
+
+#[test]
+fn refused_read_does_not_reset_overridden_tags() {
+    let mut test = TestTable::new();
+    let web = |tag: &str| json!({"Name": "web", "Tags": [tag], "EnableTagOverride": true});
+    test.put(web("replica"));
+    test.sync();
+    test.register(vec![service(web("primary")).service], vec![]);
+    test.state.observe(&mut test.table, None);
+    test.push();
+    test.sync();
+    assert_eq!(*test.table.services["web"].row.tags, ["primary"]);
+}
