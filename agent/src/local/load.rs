@@ -68,13 +68,15 @@ impl Local {
         let mut stored_checks = Definitions::default();
         std::mem::swap(&mut stored.checks, &mut stored_checks.checks);
         table.put(stored, false, now);
-        table.former_ports = persistence.load_ports()?;
+        let [sidecar_ports, exposed_ports] = persistence.load_ports()?;
+        table.former_ports = sidecar_ports;
         self.apply_files(table, services, checks)?;
         table.former_ports.clear();
         (stored_checks.checks).retain(|id, _| !table.checks.contains_key(id));
         table.put(stored_checks, false, now);
         let maintenance = persistence.load_empty_maintenance(table)?;
         table.put(maintenance, false, now);
+        table.restore_exposed_ports(&exposed_ports);
         *lock(&self.inner.damaged) = persistence.damaged();
         let mut results = persistence.load_results(table, now)?;
         for (id, _) in table.checks.iter().filter(|(_, own)| !self.may_run(own)) {

@@ -4,6 +4,7 @@
 //! Checks are written before their service and deleted after it, so that no crash leaves a service without its checks.
 
 mod directory;
+mod ports;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 
 use super::definitions::{Definitions, check_ids, read_check};
 use super::join::outer_join;
-use super::table::{LastResult, Table};
+use super::table::{LastResult, LocalCheck, Table};
 use super::{Error, maintenance};
 use crate::service_definition::RawDefinition;
 use agent_env::Env;
@@ -30,8 +31,9 @@ pub(super) struct Persistence {
     services: Directory<Arc<RawDefinition>>,
     checks: Directory<Arc<RawDefinition>>,
     results: Directory<LastResult>,
-    /// The ports of sidecars from files, on which their proxies go on listening during a restart.
-    ports: Directory<u16>,
+    /// Of sidecars from files. The others have theirs in their definition.
+    sidecar_ports: Directory<u16>,
+    exposed_ports: Directory<u16>,
 }
 
 /// The differences between the table and the data directory.
@@ -39,7 +41,8 @@ pub(super) struct Unstored {
     services: Changes<Arc<RawDefinition>>,
     checks: Changes<Arc<RawDefinition>>,
     results: Changes<LastResult>,
-    ports: Changes<u16>,
+    sidecar_ports: Changes<u16>,
+    exposed_ports: Changes<u16>,
 }
 
 impl Unstored {
@@ -47,7 +50,8 @@ impl Unstored {
         self.services.is_empty()
             && self.checks.is_empty()
             && self.results.is_empty()
-            && self.ports.is_empty()
+            && self.sidecar_ports.is_empty()
+            && self.exposed_ports.is_empty()
     }
 }
 
@@ -81,7 +85,8 @@ impl Persistence {
             results: Directory::new(env.disk.clone(), checks.join(directory::RESULTS)),
             checks: Directory::new(env.disk.clone(), checks),
             // Every release skips names with a leading dot.
-            ports: Directory::new(env.disk.clone(), data_dir.join("services/.ports")),
+            exposed_ports: Directory::new(env.disk.clone(), data_dir.join("checks/.ports")),
+            sidecar_ports: Directory::new(env.disk.clone(), data_dir.join("services/.ports")),
             env: env.clone(),
         }
     }
@@ -128,13 +133,12 @@ impl Persistence {
             .collect()
     }
 
-    /// Reads the ports of sidecars from files.
-    pub(super) fn load_ports(&mut self) -> Result<BTreeMap<String, u16>, Error> {
-        self.ports.load(Ok)?;
-        let files = self.ports.files.iter();
-        Ok(files
-            .filter_map(|(id, port)| Some((id.clone(), (*port)?)))
-            .collect())
+    /// Reads the ports of sidecars from files, and those of exposed checks.
+    pub(super) fn load_ports(&mut self) -> Result<[BTreeMap<String, u16>; 2], Error> {
+        Ok([
+            self.sidecar_ports.load_ports()?,
+            self.exposed_ports.load_ports()?,
+        ])
     }
 
     /// The maintenance checks whose files exist, but had no room for their content.
@@ -178,14 +182,26 @@ impl Persistence {
     }
 
     /// Stores definitions before they enter the table. Without room for all of them, it changes nothing.
-    pub(super) fn store_ahead(&mut self, definitions: &Definitions) -> io::Result<()> {
+    ///
+    /// `current` has the state of a check in the table. That is stored first where the new definition has a better
+    /// initial status, which would otherwise apply after a crash.
+    pub(super) fn store_ahead(
+        &mut self,
+        definitions: &Definitions,
+        current: impl Fn(&str) -> Option<LastResult>,
+    ) -> io::Result<()> {
+        let mut results = Changes::default();
         let (mut services, mut checks) = (Changes::default(), Changes::default());
         for (id, (_, source)) in &definitions.services {
             services.compare(id, source.stored(), self.services.files.get(id));
         }
-        for (id, (_, source)) in &definitions.checks {
+        for (id, (check, source)) in &definitions.checks {
+            if let Some(kept) = current(id).filter(|kept| kept.status > check.status) {
+                results.compare(id, Some(&kept), self.results.files.get(id));
+            }
             checks.compare(id, source.stored(), self.checks.files.get(id));
         }
+        self.write_results(&results)?;
         self.write_definitions(&services, &checks)
     }
 
@@ -205,13 +221,13 @@ impl Persistence {
                 (own, _) => results.compare(id, own.map(LastResult::of).as_ref(), file),
             }
         }
-        let mut ports = Changes::default();
-        for (id, own, file) in outer_join(&table.services, &self.ports.files) {
-            let own = own.filter(|own| own.sidecar && own.source.stored().is_none());
-            ports.compare(id, own.map(|own| &own.row.port), file);
-        }
         Unstored {
-            ports,
+            sidecar_ports: self.sidecar_ports.unstored_ports(&table.services, |own| {
+                (own.sidecar && own.source.stored().is_none()).then_some(own.row.port)
+            }),
+            exposed_ports: self
+                .exposed_ports
+                .unstored_ports(&table.checks, LocalCheck::assigned_port),
             services,
             checks,
             results,
@@ -224,7 +240,8 @@ impl Persistence {
             services,
             checks,
             results,
-            ports,
+            sidecar_ports,
+            exposed_ports,
         } = unstored;
         let deleted = self.services.delete(services);
         let written = self.write_definitions(services, checks);
@@ -238,14 +255,11 @@ impl Persistence {
         let deleted = deleted
             .and_then(|()| self.checks.delete(checks))
             .and_then(|()| self.results.delete(results));
-        let written = written.and(self.write_results(results));
-        // No `fsync`, because a power loss also ends the proxies.
-        let assigned = (ports.writes.iter())
-            .try_for_each(|(id, port)| self.ports.write_unsynced(id, port, &json!([id, port])));
         deleted
             .and(written)
-            .and(assigned)
-            .and(self.ports.delete(ports))
+            .and(self.write_results(results))
+            .and(self.sidecar_ports.store_ports(sidecar_ports))
+            .and(self.exposed_ports.store_ports(exposed_ports))
     }
 
     fn write_definitions(

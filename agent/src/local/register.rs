@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::definitions::Definitions;
 use super::sync::Row;
-use super::table::{NoHeartbeat, Table};
+use super::table::{LastResult, NoHeartbeat, Table};
 use super::{Error, Local, lock, maintenance};
 use crate::service_definition::{Kind, RawDefinition};
 use agent_state::CheckStatus;
@@ -60,9 +60,10 @@ impl Local {
             .collect();
         // One piece of work, so that disk and table agree also if the client hangs up.
         self.on_disk_thread(move |local| {
+            let current = |id: &str| local.table().checks.get(id).map(LastResult::of);
             let stored = persistence
                 .as_mut()
-                .map_or(Ok(()), |files| files.store_ahead(&all));
+                .map_or(Ok(()), |files| files.store_ahead(&all, current));
             if stored.is_ok() {
                 local.sync().retry(|row| rows.contains(row));
                 local.update(|table, now| {
@@ -82,6 +83,18 @@ impl Local {
         .await?;
         self.wait_for_catalog().await;
         Ok(())
+    }
+
+    /// If a row is unknown, waits for the earlier registrations that the disk holds up: one of them may add it.
+    pub async fn wait_if_unknown(&self, row: &Row) {
+        let is_known = match row {
+            Row::Service(id) => self.table().services.contains_key(id),
+            Row::Check(id) => self.table().checks.contains_key(id),
+            Row::Node => true,
+        };
+        if !is_known {
+            drop(self.inner.persistence.lock().await);
+        }
     }
 
     /// Removes a service with its checks, and its sidecar if it was registered with it.

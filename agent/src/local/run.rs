@@ -97,15 +97,13 @@ impl Local {
 }
 
 /// Starts the checks after a start of the agent. Those that were healthy run before the first sync, and so do network
-/// checks that are critical for lack of a result. Otherwise each restart would take instances out of service for up to
+/// checks that are critical. Otherwise each restart would take instances out of service for up to
 /// an interval.
 pub(super) async fn start_checks(local: &Local, were_healthy: &BTreeSet<String>) {
     let (first_run, mut running) = mpsc::channel(1);
     local.reconcile_runners(move |own| {
         let is_early = were_healthy.contains(&own.definition.id)
-            || (own.awaits_result
-                && own.row.status == CheckStatus::Critical
-                && !own.definition.runs_program());
+            || (own.row.status == CheckStatus::Critical && !own.definition.runs_program());
         is_early.then(|| first_run.clone())
     });
     // A slow check has its initial status until it ends.

@@ -66,6 +66,8 @@ pub struct LocalCheck {
     /// Whether the status is only the initial one of a check that the agent is going to run.
     pub(super) awaits_result: bool,
     exposure: Exposure,
+    /// The exposed port from before a restart, until the check is exposed again.
+    former_port: Option<u16>,
     /// When a changed output is written at the latest.
     output_due: Option<Instant>,
     /// When the TTL expires.
@@ -265,6 +267,7 @@ impl Table {
             source,
             awaits_result: !matches!(definition.kind, Kind::Ttl(_) | Kind::Maintenance)
                 && old.is_none_or(|old| old.awaits_result),
+            former_port: old.and_then(|old| old.former_port),
             exposure: old.map(|old| old.exposure.clone()).unwrap_or_default(),
             output_due: old.and_then(|old| old.output_due),
             expires: match definition.kind {

@@ -19,7 +19,7 @@ use crate::http::request::{Params, Request};
 use crate::http::response::{Response, Value, empty, text};
 use crate::http::result_filter::ResultFilter;
 use crate::http::{Api, Server};
-use crate::local::{self, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+use crate::local::{self, NODE_MAINTENANCE, Row, SERVICE_MAINTENANCE};
 use crate::service_definition::{self, RawDefinition};
 use agent_acl::{Access, Resource};
 use agent_state::filter::schema;
@@ -133,8 +133,10 @@ pub(crate) async fn deregister_service<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let id = named(id, "Missing service ID")?;
+    let local = server.api().local();
+    local.wait_if_unknown(&Row::Service(id.clone())).await;
     server.authorize_service_id_write(&id)?;
-    server.api().local().deregister_service(&id).await?;
+    local.deregister_service(&id).await?;
     Ok(empty(StatusCode::OK))
 }
 
@@ -186,8 +188,10 @@ pub(crate) async fn deregister_check<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let id = named(id, "Missing check ID")?;
+    let local = server.api().local();
+    local.wait_if_unknown(&Row::Check(id.clone())).await;
     server.authorize_check_write(&id)?;
-    server.api().local().deregister_check(&id).await?;
+    local.deregister_check(&id).await?;
     Ok(empty(StatusCode::OK))
 }
 

@@ -137,7 +137,9 @@ pub(super) fn changes(
             changing.insert(service);
         }
         if change.is_bad_news && own.row.status == CheckStatus::Critical {
-            down.extend(cause.map(|_| service));
+            if cause.is_some() && !(service.is_empty() && own.awaits_result) {
+                down.insert(service);
+            }
             // Servers before 0.5.0 let the agent's token remove an instance, but not report it as failed.
             if !service.is_empty() && cause == Some(Cause::Acl) && !diff.is_unproven(own) {
                 removals.insert(Row::Service(service.to_owned()));
@@ -239,11 +241,13 @@ impl Diff<'_> {
             Priority::Normal
         };
         let mut tokens = self.tokens(own.token.as_ref(), &own.row.service_id);
+        let is_good_news = status == CheckStatus::Passing
+            || theirs.is_some_and(|theirs| status < theirs.row.status);
+        // A check of the node in a file without a token is the agent's own. Its failure would otherwise never end.
+        let is_of_agent = own.token == Some(CatalogToken::Files);
         // Good news needs the token of the registration, and so does a check that would overwrite the leader's.
-        if self.is_unproven(own)
-            || own.row.check_id == SERF_HEALTH
-            || status == CheckStatus::Passing
-            || theirs.is_some_and(|theirs| status < theirs.row.status)
+        if own.row.check_id == SERF_HEALTH
+            || (!is_of_agent && (is_good_news || self.is_unproven(own)))
         {
             tokens.truncate(1);
         }

@@ -152,6 +152,18 @@ impl Table {
         Some(definition)
     }
 
+    /// Gives checks the ports that they had before a restart: their proxies still listen there.
+    pub(in crate::local) fn restore_exposed_ports(&mut self, ports: &BTreeMap<String, u16>) {
+        let range = self.settings.expose_ports;
+        let is_in_range =
+            |port: &u16| range.is_some_and(|(first, last)| (first..=last).contains(port));
+        for (id, check) in &mut self.checks {
+            check.set_exposure(check.exposure.clone(), 0);
+            check.former_port = ports.get(id).copied().filter(is_in_range);
+        }
+        self.refresh_exposed_checks();
+    }
+
     /// Gives a port to each check that is to be exposed, and takes it from the others. A check keeps the port that it
     /// has. Of several proxies of one service, the first exposes its checks.
     pub(super) fn refresh_exposed_checks(&mut self) {
@@ -164,19 +176,27 @@ impl Table {
                 proxies.entry(service).or_insert(id);
             }
         }
+        let mut used = BTreeSet::new();
         let mut exposed = Vec::new();
         for check in self.checks.values_mut() {
             let service = (&*check.row.service_id, &*check.row.service_name);
             let proxy = proxies.get(&service).map(|id| (*id).to_owned());
             match proxy.filter(|_| Target::of(&check.definition.kind).is_some()) {
                 Some(proxy) => exposed.push((check, proxy)),
-                None => check.set_exposure(Exposure::Direct, 0),
+                None => {
+                    check.set_exposure(Exposure::Direct, 0);
+                    used.extend(check.former_port);
+                }
             }
         }
         if exposed.is_empty() {
             return;
         }
-        let mut used: BTreeSet<u16> = exposed.iter().map(|(c, _)| c.row.exposed_port).collect();
+        used.extend(
+            exposed
+                .iter()
+                .filter_map(|(check, _)| check.assigned_port()),
+        );
         for service in self.services.values() {
             used.insert(service.row.port);
             used.extend(service.expose.iter().flat_map(|config| &config.path_ports));
@@ -186,8 +206,7 @@ impl Table {
             .flat_map(|(first, last)| first..=last)
             .filter(|port| !used.contains(port));
         for (check, proxy) in exposed {
-            let known = Some(check.row.exposed_port).filter(|port| *port != 0);
-            match known.or_else(|| free.next()) {
+            match check.assigned_port().or_else(|| free.next()) {
                 Some(port) => check.set_exposure(Exposure::Through(proxy), port),
                 None => check.set_exposure(Exposure::WithoutPort, 0),
             }
@@ -196,6 +215,13 @@ impl Table {
 }
 
 impl super::LocalCheck {
+    /// The port at which the check is exposed, or was before a restart.
+    pub(in crate::local) fn assigned_port(&self) -> Option<u16> {
+        Some(self.row.exposed_port)
+            .filter(|port| *port != 0)
+            .or(self.former_port)
+    }
+
     fn set_exposure(&mut self, exposure: Exposure, port: u16) {
         if exposure == Exposure::WithoutPort && self.exposure != exposure {
             tracing::warn!(
@@ -205,6 +231,7 @@ impl super::LocalCheck {
             );
         }
         self.exposure = exposure;
+        self.former_port.take_if(|_| port != 0);
         if self.row.exposed_port != port {
             Arc::make_mut(&mut self.row).exposed_port = port;
         }

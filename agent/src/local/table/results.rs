@@ -151,7 +151,11 @@ impl Table {
     pub(in crate::local) fn has_result(&self, check: &LocalCheck) -> bool {
         let is_initial = check.row.status.min(check.definition.status) == CheckStatus::Critical
             && check.row.output.is_empty();
-        !is_initial && !is_local_alias(&check.definition, &self.node.node)
+        let was_reported = match check.definition.kind {
+            Kind::Ttl(_) | Kind::Maintenance => check.critical_since.is_some(),
+            _ => !check.awaits_result,
+        };
+        (was_reported || !is_initial) && !is_local_alias(&check.definition, &self.node.node)
     }
 
     /// Gives checks the results that they had before a restart.

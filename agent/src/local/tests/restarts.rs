@@ -101,17 +101,26 @@ async fn ttl_that_has_expired_meanwhile_is_critical() {
 
 #[tokio::test]
 async fn check_that_the_agent_runs_keeps_its_status() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    for (initial, last) in [("passing", Critical), ("critical", Passing)] {
+    for (initial, last) in [
+        ("passing", Critical),
+        ("critical", Critical),
+        ("critical", Passing),
+    ] {
         let agent = TestAgent::new();
         let files = [
-            json!({"name": "web", "check": {"tcp": address, "interval": "1000h", "status": initial}}),
+            json!({"name": "web", "check": {"args": ["true"], "interval": "1000h", "status": initial}}),
         ];
         let local = agent.restart(&files).await;
         local.report(&local.check("service:web").unwrap().definition, last, "");
         local.store().await;
-        assert_eq!(status(&agent.restart(&files).await, "service:web"), last);
+        let local = agent.restart(&files).await;
+        let mut version = local.watch();
+        // The next regular run is weeks away.
+        while local.check("service:web").unwrap().awaits_result {
+            let changed = tokio::time::timeout(Duration::from_secs(120), version.changed());
+            changed.await.unwrap().unwrap();
+        }
+        assert_eq!(status(&local, "service:web"), last);
     }
 }
 
@@ -217,4 +226,53 @@ async fn registration_that_waits_for_the_disk_does_not_undo_a_later_deregistrati
     let (_, deregistered, ()) = tokio::join!(biased; register(&local, "web"), local.deregister_service("web"), async { drop(busy_disk) });
     deregistered.unwrap();
     assert!(local.service("web").is_none() && agent.restart(&[]).await.service("web").is_none());
+}
+
+#[tokio::test]
+async fn request_for_an_unknown_service_waits_for_its_registration() {
+    let local = TestAgent::new().restart(&[]).await;
+    let busy_disk = local.inner.persistence.lock().await;
+    let lookup = async {
+        local
+            .wait_if_unknown(&crate::local::Row::Service("web".into()))
+            .await;
+        assert!(local.service("web").is_some());
+    };
+    tokio::join!(biased; register(&local, "web"), lookup, async { drop(busy_disk) });
+}
+
+#[tokio::test]
+async fn exposed_checks_keep_their_ports() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let http = json!({"http": "http://127.0.0.1:1/", "interval": "1000h"});
+    let sidecar = json!({"check": {"ttl": "1h"}, "proxy": {"expose": {"checks": true}}});
+    for name in ["b", "a"] {
+        put(
+            &local,
+            json!({"name": name, "check": http, "connect": {"sidecar_service": sidecar}}),
+        )
+        .await;
+    }
+    let local = agent.restart(&[]).await;
+    assert_eq!(
+        ["service:a", "service:b"].map(|id| local.check(id).unwrap().row.exposed_port),
+        [21501, 21500]
+    );
+}
+
+#[tokio::test]
+async fn no_power_loss_gives_a_replaced_check_its_new_initial_status() {
+    let web = |status: &str| json!({"name": "web", "check": {"ttl": "1h", "status": status}});
+    for operations in 0..30 {
+        let (agent, disk) = with_disk();
+        let local = agent.restart(&[]).await;
+        put(&local, web("critical")).await;
+        disk.cut_power_after(operations);
+        let _ = local
+            .register_service(&service(&web("passing")), false)
+            .await;
+        disk.crash(Keep::Everything);
+        assert_eq!(status(&agent.restart(&[]).await, "service:web"), Critical);
+    }
 }

@@ -375,3 +375,21 @@ fn refused_read_does_not_reset_overridden_tags() {
     test.sync();
     assert_eq!(*test.table.services["web"].row.tags, ["primary"]);
 }
+
+#[test]
+fn healthy_node_check_in_a_file_without_a_token_keeps_no_instance_out() {
+    for (agent_rules, result) in [(NODE_WRITE, Some(Passing)), ("", None)] {
+        let mut test = TestTable::with_acls();
+        test.agent_rules = agent_rules;
+        let disk = RawDefinition::check(json!({"Name": "disk", "TCP": "h:1", "Interval": "1h"}));
+        let files = Definitions::from_files(&[], &[disk.unwrap().0], &test.table);
+        test.table.replace_files(files.unwrap(), test.now);
+        test.put_passing("web");
+        test.push();
+        if let Some(result) = result {
+            test.table.report("disk", result, "", test.now, 0);
+            test.push();
+        }
+        assert_eq!(test.passing("web"), 1);
+    }
+}
