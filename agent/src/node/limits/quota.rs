@@ -137,8 +137,9 @@ impl StateQuota {
         usage
     }
 
-    /// Notes a command that is about to be proposed, so that the state is measured again in time.
-    fn note(&self, command: &bytes::Bytes) {
+    /// Notes a command that is about to be proposed, so that the state is measured again in time. Returns whether
+    /// the quota is full.
+    pub(in crate::node) fn note(&self, store: &Store, command: &bytes::Bytes) -> bool {
         let len = command.len() as u64;
         let spend = |left: u64| left.checked_sub(len);
         if !Stamped::is_kv(command)
@@ -149,6 +150,7 @@ impl StateQuota {
         {
             self.due.notify_one();
         }
+        self.is_full(store)
     }
 
     fn is_full(&self, store: &Store) -> bool {
@@ -169,20 +171,15 @@ impl StateQuota {
 }
 
 impl Server {
-    /// Applies the quota to a command that is about to be proposed; `None` if it is refused.
-    pub(in crate::node) fn admit_under_quota(
+    /// Applies a full quota to a command that is about to be proposed; `None` if it is refused.
+    pub(in crate::node) fn admit_at_quota(
         &self,
         store: &Store,
         caller: &Caller,
         command: &bytes::Bytes,
     ) -> Option<PendingWrite> {
-        self.quota.note(command);
-        let rows = match self
-            .quota
-            .is_full(store)
-            .then(|| Stamped::decode_shared(command))
-        {
-            Some(Ok(Stamped { command, .. }))
+        let rows = match Stamped::decode_shared(command) {
+            Ok(Stamped { command, .. })
                 if Operation::of_write(&command, store).rules().needs_room
                     || store.adds_redundant_check(&command) =>
             {

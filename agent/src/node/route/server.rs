@@ -98,36 +98,38 @@ impl Server {
             let limit = deadline.min(Instant::now() + INITIAL_TOKEN_TIME_MAX);
             let _ = tokio::time::timeout_at(limit, self.acl_duty.settled()).await;
         }
-        // In a block, so that the future does not keep its variables while it waits.
-        let (command, is_bootstrap, admitted) = {
-            let (mut command, is_bootstrap) = match self.admit(caller, command)? {
-                Admitted::Command(command) => (command, false),
-                Admitted::Bootstrap(command) => (command, true),
-                Admitted::Refused(outcome) => return Ok(outcome),
-            };
-            // Its outcome would be unknown until the quorum is back.
-            if !self.consensus.has_active_leader() {
-                return Err(Error::NoLeader);
-            }
-            if let Some(change) = Stamped::config_entry_change(&command) {
-                // Boxed, to keep the future of other proposals small.
-                let refusal = Box::pin(self.refuse_entry(change, deadline)).await?;
-                if let Some(refusal) = refusal {
-                    return Ok(refusal);
-                }
-            }
-            let store = self.shared.load();
-            let admitted = self.admit_under_quota(&store, caller, &command);
-            if store.revision_settings().is_some() {
-                let writer = self.holder(&store, caller)?.map(|holder| holder.accessor());
-                command = Stamped::attribute(command, writer, self.clock.unix_ms());
-            }
-            (command, is_bootstrap, admitted)
+        let (command, is_bootstrap) = match self.admit(caller, command)? {
+            Admitted::Command(command) => (command, false),
+            Admitted::Bootstrap(command) => (command, true),
+            Admitted::Refused(outcome) => return Ok(outcome),
         };
-        let Some(_pending) = admitted else {
-            return Err(Box::pin(self.quota_refusal(caller)).await);
+        // Its outcome would be unknown until the quorum is back.
+        if !self.consensus.has_active_leader() {
+            return Err(Error::NoLeader);
+        }
+        if let Some(change) = Stamped::config_entry_change(&command) {
+            // Boxed, to keep the future of other proposals small.
+            let refusal = Box::pin(self.refuse_entry(change, deadline)).await?;
+            if let Some(refusal) = refusal {
+                return Ok(refusal);
+            }
+        }
+        let proposed = if self.quota.note(&self.shared.load(), &command) {
+            // Boxed, to keep the future of a write below the quota small.
+            Box::pin(async move {
+                let Some(_pending) = self.admit_at_quota(&self.shared.load(), caller, &command)
+                else {
+                    return Err(self.quota_refusal(caller).await);
+                };
+                let command = self.attribute(caller, command)?;
+                Ok(tokio::time::timeout_at(deadline, self.consensus.propose(command)).await)
+            })
+            .await?
+        } else {
+            let command = self.attribute(caller, command)?;
+            tokio::time::timeout_at(deadline, self.consensus.propose(command)).await
         };
-        match tokio::time::timeout_at(deadline, self.consensus.propose(command)).await {
+        match proposed {
             Ok(Ok(Outcome::Done)) if is_bootstrap => {
                 self.after_acl_bootstrap();
                 Ok(Outcome::Done)
@@ -135,6 +137,16 @@ impl Server {
             Ok(result) => Ok(result?),
             Err(_) => Err(Error::Unknown),
         }
+    }
+
+    /// Adds the writer to a command, if the history is on.
+    fn attribute(&self, caller: &Caller, command: Bytes) -> Result<Bytes, Error> {
+        let store = self.shared.load();
+        if store.revision_settings().is_none() {
+            return Ok(command);
+        }
+        let writer = self.holder(&store, caller)?.map(|holder| holder.accessor());
+        Ok(Stamped::attribute(command, writer, self.clock.unix_ms()))
     }
 
     /// The refusal of a change that would break the discovery chain of another service, if so.
