@@ -41,6 +41,8 @@ pub(super) struct Agent {
     pub(super) is_uncertain: bool,
     /// Calls without a response so far, each with the status that it must get.
     pub(super) calls: Vec<(u16, Pending<Result<Response, Error>>)>,
+    /// The states before TTL reports among these calls. A report is stored only when it is answered.
+    before_reports: Vec<Model>,
     /// The task that listens for TCP checks.
     port: Option<AbortHandle>,
 }
@@ -59,6 +61,7 @@ impl Agent {
             maybe_stored: Vec::new(),
             is_uncertain: false,
             calls: Vec::new(),
+            before_reports: Vec::new(),
             port: None,
         }
     }
@@ -120,6 +123,9 @@ impl Run {
             status = 500;
         } else {
             agent.before_change();
+            if matches!(call, Call::Report(..)) {
+                agent.before_reports.push(agent.model.clone());
+            }
             agent.model = changed;
         }
         self.put(host, caller, call.request(host), status);
@@ -152,6 +158,9 @@ impl Run {
                 }
                 false
             });
+            if agent.calls.is_empty() {
+                agent.before_reports.clear();
+            }
         }
         if let Some(what) = wrong {
             self.fail(Broken::WrongResponse, what);
@@ -190,6 +199,7 @@ impl Run {
         if let Some(agent) = self.agents.get_mut(&host) {
             (agent.is_usable, agent.is_connected) = (false, false);
             agent.calls.clear();
+            agent.maybe_stored.append(&mut agent.before_reports);
         }
         match stop {
             Stop::Leave if host < SERVER => self.cluster.leave(host),
