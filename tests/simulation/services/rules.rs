@@ -41,7 +41,10 @@ impl Situation<'_> {
                 }
                 (Some(new), _) => new.health.best > Passing && self.is_listed(&new.service),
                 // It may wait for a refused registration that replaces it.
-                (None, Some(old)) => !self.is_service_refused(&old.service),
+                (None, Some(old)) => {
+                    !self.is_service_refused(&old.service)
+                        && !self.are_all_checks_refused(&old.service)
+                }
                 (None, None) => false,
             },
         }
@@ -81,6 +84,15 @@ impl Situation<'_> {
             && ((self.obstacles.quota == Quota::Full && id == LARGE)
                 || !(self.obstacles).accepts(self.host, service.token, service.name)
                 || !(self.wanted.checks_of(id).iter()).all(|id| self.accepts_check(id)))
+    }
+
+    /// Whether a service has checks, of which the catalog has none and may refuse each. Rule 17 keeps an old one then.
+    fn are_all_checks_refused(&self, id: &str) -> bool {
+        let wanted = self.wanted.checks_of(id);
+        !id.is_empty()
+            && !wanted.is_empty()
+            && wanted.is_disjoint(&self.catalog.checks_of(id))
+            && !wanted.iter().any(|id| self.accepts_check(id))
     }
 
     fn accepts_check(&self, id: &str) -> bool {
