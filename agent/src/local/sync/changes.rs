@@ -147,8 +147,13 @@ pub(super) fn changes(
         }
         all.push(change);
     }
+    // A check that has moved may be all that keeps an instance out of service, until other failures are written.
+    let has_bad_news = all
+        .iter()
+        .any(|change| change.is_bad_news && refused(change).is_none());
     for change in all.iter().filter(|change| refused(change).is_some()) {
-        removals.extend(change.outdates.iter().cloned());
+        let outdated = change.outdates.iter().cloned();
+        removals.extend(outdated.filter(|row| !has_bad_news || matches!(row, Row::Service(_))));
     }
     // Without those checks, good news would put instances into service.
     all.retain(|change| match (&change.row, &change.content) {

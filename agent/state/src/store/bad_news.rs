@@ -60,6 +60,10 @@ impl Store {
             }
             match row.checks.get(&check.check_id) {
                 Some(old) if check.status < old.status => return false,
+                // A failing check that moves is new to its next owner.
+                Some(old) if old.service_id != service => {
+                    is_worse |= check.status != CheckStatus::Passing
+                }
                 Some(old) => is_worse |= check.status > old.status,
                 None => {
                     let count = added.entry(service).or_default();

@@ -393,3 +393,15 @@ fn healthy_node_check_in_a_file_without_a_token_keeps_no_instance_out() {
         assert_eq!(test.passing("web"), 1);
     }
 }
+
+#[test]
+fn moved_check_is_removed_only_after_other_failures_are_written() {
+    let mut test = TestTable::with_acls();
+    test.put(json!({"Name": "web", "Token": "web"}));
+    test.check(json!({"Name": "moved", "TTL": "1h"}));
+    test.push();
+    let checks = json!([{"TTL": "1h"}, {"CheckID": "moved", "TTL": "1h"}]);
+    test.put(json!({"Name": "web", "Token": "web", "Tags": ["new"], "Checks": checks}));
+    test.push_without_serving("web");
+    assert_eq!((test.rows().len(), test.unsynced()), (2, vec![]));
+}

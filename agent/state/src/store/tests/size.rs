@@ -154,6 +154,14 @@ fn changes_of_health_are_recognized_beside_an_unchanged_service() {
         (2, vec![check("a", Critical)], [false, true, false]),
         (1, vec![check("a", Passing)], [false, true, false]),
         (2, vec![check("a", Passing)], [false, true, false]),
+        (
+            1,
+            vec![Check {
+                service_id: String::new(),
+                ..check("a", Warning)
+            }],
+            [true, false, false],
+        ),
         (1, vec![check("b", Critical)], [true, false, false]),
         (1, vec![check("b", Warning)], [true, false, true]),
         (
