@@ -234,7 +234,8 @@ impl Driver<'_> {
         let (now, random) = (Instant::now(), &*self.local.inner.env.random);
         // Rows that cannot be read are written again, but only once for each full sync.
         if failure.is_none() || self.full_sync_at <= started {
-            sync.observe(&mut self.local.table(), inventory.ok());
+            let inventory = inventory.map_err(|error| Refusal::from(&error).cause);
+            sync.observe(&mut self.local.table(), inventory);
             let interval = if std::mem::take(&mut self.has_late_write) {
                 LATE_WRITE_DELAY
             } else {

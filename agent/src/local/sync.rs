@@ -28,9 +28,10 @@ pub(super) use write::Write;
 /// Number of rows at which a command is full. A service is never split from its checks.
 const COMMAND_ROWS: usize = 128;
 
-/// Most commands, and about the most rows, in a round. Bad news waits for the round that is in flight.
+/// Most commands, and about the most rows, in a round. Bad news waits for the round that is in flight, but each round
+/// plans all pending changes again.
 const ROUND_COMMANDS: usize = 64;
-const ROUND_ROWS: usize = 1024;
+const ROUND_ROWS: usize = 4096;
 
 /// Pauses of a refused change. The first is short, because a token may be created at any moment.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_millis(2500));
@@ -97,11 +98,11 @@ fn key(change: &Change) -> Key {
 }
 
 impl SyncState {
-    /// Takes in a read of the catalog; `None` if it was refused.
-    pub(super) fn observe(&mut self, table: &mut Table, inventory: Option<Inventory>) {
+    /// Takes in a read of the catalog, or why it was refused.
+    pub(super) fn observe(&mut self, table: &mut Table, inventory: Result<Inventory, Cause>) {
         match inventory {
-            Some(inventory) => self.confirmed.observe(table, inventory),
-            None => self.confirmed.observe_nothing(table),
+            Ok(inventory) => self.confirmed.observe(table, inventory),
+            Err(cause) => self.confirmed.observe_nothing(table, cause),
         }
     }
 

@@ -103,8 +103,11 @@ pub(super) fn changes(
             (Some(own), Some(theirs)) if is_same_service(own, theirs) => {}
             (Some(own), _) => {
                 let change = diff.service(own, theirs);
-                if theirs.is_some() && refused(&change).is_some() {
-                    stuck.insert(id);
+                if let Some(theirs) = theirs.filter(|_| refused(&change).is_some()) {
+                    // If only the token is new, the checks fit the row that the catalog has.
+                    if !theirs.is_certain || own.row != theirs.row {
+                        stuck.insert(id);
+                    }
                 } else {
                     carried.insert(id);
                     changing.insert(id);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Row;
 use super::changes::Content;
+use super::{Cause, Row};
 use crate::local::table::{CatalogToken, LocalCheck, LocalService, Table, reuse};
 use agent_state::{Check, CheckStatus, Node, NodeInfo, SERF_HEALTH, Service};
 
@@ -151,8 +151,17 @@ impl Confirmed {
     }
 
     /// Takes in a read that was refused. Tags that others may have set are not overwritten only because of that.
-    pub(super) fn observe_nothing(&mut self, table: &mut Table) {
+    pub(super) fn observe_nothing(&mut self, table: &mut Table, cause: Cause) {
         let mut kept = self.services.clone();
+        if cause == Cause::Limit && self.node.is_none() && kept.is_empty() {
+            // The agent has just started, and a later read will pass the limit. Checks are written meanwhile.
+            kept.extend(
+                table
+                    .services
+                    .iter()
+                    .map(|(id, own)| (id.clone(), own.into())),
+            );
+        }
         kept.retain(|_, service| service.row.enable_tag_override);
         self.observe(table, Inventory::default());
         self.services.append(&mut kept);

@@ -190,7 +190,7 @@ impl TestTable {
         };
         self.state.observe(
             &mut self.table,
-            Some(Inventory {
+            Ok(Inventory {
                 found: found.pop(),
                 is_complete: !is_filtered,
             }),

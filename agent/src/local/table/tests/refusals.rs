@@ -370,7 +370,10 @@ fn refused_read_does_not_reset_overridden_tags() {
     test.put(web("replica"));
     test.sync();
     test.register(vec![service(web("primary")).service], vec![]);
-    test.state.observe(&mut test.table, None);
+    test.state.observe(&mut test.table, Err(Cause::Acl));
+    test.push();
+    test.state = SyncState::default();
+    test.state.observe(&mut test.table, Err(Cause::Limit));
     test.push();
     test.sync();
     assert_eq!(*test.table.services["web"].row.tags, ["primary"]);
@@ -404,4 +407,15 @@ fn moved_check_is_removed_only_after_other_failures_are_written() {
     test.put(json!({"Name": "web", "Token": "web", "Tags": ["new"], "Checks": checks}));
     test.push_without_serving("web");
     assert_eq!((test.rows().len(), test.unsynced()), (2, vec![]));
+}
+
+#[test]
+fn check_with_a_valid_token_does_not_wait_for_the_new_token_of_its_service() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.put(json!({"Name": "web", "Token": "other"}));
+    test.check(json!({"Name": "new", "ServiceID": "web", "Token": "web", "TTL": "1h", "Status": "passing"}));
+    test.push();
+    assert_eq!(test.in_catalog("new").unwrap().0, Passing);
 }
