@@ -18,7 +18,7 @@ use agent_gossip::Status;
 use agent_gossip::affiliation::LAST_RESTORE;
 use agent_state::{Command, Outcome, Query};
 
-/// Interval at which a write that waits looks for a new leader.
+/// Interval at which a request that waits looks for a new leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Settings of local services and checks, from the configuration.
@@ -174,7 +174,17 @@ impl Servers for Node {
         options: ReadOptions,
     ) -> BoxFuture<'_, Result<Reply, Error>> {
         let own = self.with_catalog_token(token).unlimited();
-        async move { own.read(query, options).await }.boxed()
+        async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    reply = own.read(query.clone(), options.clone()) => return reply,
+                    // A frozen leader never responds.
+                    () = self.until_leader_changes() => {}
+                }
+            }
+        }
+        .boxed()
     }
 
     fn propose(
