@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::persistence::Persistence;
+use tokio::sync::OwnedMutexGuard;
+
+use super::persistence::{Persistence, Unstored};
 use super::{Local, lock};
 
 /// How long changes that no request waits for are collected.
@@ -25,22 +27,28 @@ impl Local {
 
     /// Makes the data directory equal to the table, or records why that fails.
     pub(super) async fn store(&self) {
-        let mut persistence = self.inner.persistence.clone().lock_owned().await;
-        let differs = |files: &Persistence| !files.unstored(&self.table()).is_empty();
-        if self.store_error().is_some() || persistence.as_ref().is_some_and(differs) {
-            self.on_disk_thread(move |local| local.store_blocking(&mut persistence))
+        let persistence = self.inner.persistence.clone().lock_owned().await;
+        let Ok(mut persistence) = OwnedMutexGuard::try_map(persistence, Option::as_mut) else {
+            return;
+        };
+        let unstored = persistence.unstored(&self.table());
+        if self.store_error().is_some() || !unstored.is_empty() {
+            self.on_disk_thread(move |local| local.write(&mut persistence, &unstored))
                 .await;
         }
     }
 
     /// As [`Local::store`], on this thread.
     pub(super) fn store_blocking(&self, persistence: &mut Option<Persistence>) {
-        let Some(persistence) = persistence else {
-            return;
-        };
-        let unstored = persistence.unstored(&self.table());
+        if let Some(persistence) = persistence {
+            let unstored = persistence.unstored(&self.table());
+            self.write(persistence, &unstored);
+        }
+    }
+
+    fn write(&self, persistence: &mut Persistence, unstored: &Unstored) {
         let error = persistence
-            .store(&unstored)
+            .store(unstored)
             .err()
             .map(|error| error.to_string());
         if error == self.store_error() {
