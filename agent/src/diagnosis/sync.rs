@@ -36,7 +36,7 @@ pub(super) fn not_loaded(observed: &ClusterObservations) -> Option<Problem> {
         .collect();
     let (node, names) = (&observed.node, list(&files));
     let what = format!(
-        "The agent on {node} could not load {names}, so it lacks these services and checks. An instance without its check counts as healthy."
+        "The agent on {node} could not load {names}, so these services are missing, and these checks do not run."
     );
     let remedy = format!(
         "On {node}, repair these files, or delete them and register their services and checks again. The agent's log says what is wrong with each. Then restart the agent."

@@ -11,9 +11,6 @@ use crate::service_definition::{
     CheckDefinition, RawDefinition, ServiceDefinition, Sidecar, choose_port,
 };
 
-/// Field of a stored service: the IDs of the checks that were registered inside it.
-const CHECK_IDS: &str = "checkids";
-
 /// The origin of a definition.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Source {
@@ -21,6 +18,8 @@ pub(super) enum Source {
     Api(Arc<RawDefinition>),
     /// A configuration file, which is read again at each start and reload.
     File,
+    /// A file of the data directory that cannot be loaded, and is left in place for its repair.
+    Damaged,
 }
 
 impl Source {
@@ -28,7 +27,7 @@ impl Source {
     pub(super) fn stored(&self) -> Option<&Arc<RawDefinition>> {
         match self {
             Self::Api(raw) => Some(raw),
-            Self::File => None,
+            Self::File | Self::Damaged => None,
         }
     }
 }
@@ -63,14 +62,15 @@ impl Definitions {
         Ok(all)
     }
 
-    /// Adds a service from the API or the data directory, with its checks and the sidecar that it requests.
-    pub(super) fn add_service(&mut self, raw: &RawDefinition, table: &Table) -> Result<(), Error> {
+    /// Adds a service from the API or the data directory, with its checks and the sidecar that it requests. Returns its ID.
+    pub(super) fn add_service(
+        &mut self,
+        raw: &RawDefinition,
+        table: &Table,
+    ) -> Result<String, Error> {
         let (mut raw, sidecar) = raw.split()?;
         let mut definition = raw.to_service()?;
         let checks = std::mem::take(&mut definition.checks);
-        if !checks.is_empty() {
-            raw.0[CHECK_IDS] = checks.iter().map(|check| json!(check.id)).collect();
-        }
         for (check, mut fields) in checks.into_iter().zip(take_checks(&mut raw)) {
             fields["checkid"] = json!(check.id);
             fields["name"] = json!(check.name);
@@ -79,17 +79,19 @@ impl Definitions {
         }
         let id = definition.service.id.clone();
         self.services
-            .insert(id, (definition, Source::Api(Arc::new(raw))));
-        let sidecars = self.with_ports(Vec::from_iter(sidecar), table)?;
-        sidecars
-            .iter()
-            .try_for_each(|raw| self.add_service(raw, table))
+            .insert(id.clone(), (definition, Source::Api(Arc::new(raw))));
+        for sidecar in self.with_ports(Vec::from_iter(sidecar), table)? {
+            self.add_service(&sidecar, table)?;
+        }
+        Ok(id)
     }
 
-    /// Adds a check from the API or the data directory.
-    pub(super) fn add_check(&mut self, raw: &RawDefinition) -> Result<(), Error> {
-        self.insert_check(read_check(raw)?, Source::Api(Arc::new(raw.clone())));
-        Ok(())
+    /// Adds a check from the API or the data directory. Returns its ID.
+    pub(super) fn add_check(&mut self, raw: &RawDefinition) -> Result<String, Error> {
+        let check = maintenance::read(raw).map_or_else(|| raw.to_check(), Ok)?;
+        let id = check.id.clone();
+        self.insert_check(check, Source::Api(Arc::new(raw.clone())));
+        Ok(id)
     }
 
     /// Whether one of the checks runs a program.
@@ -115,7 +117,7 @@ impl Definitions {
         Ok(())
     }
 
-    fn insert_check(&mut self, check: CheckDefinition, source: Source) {
+    pub(super) fn insert_check(&mut self, check: CheckDefinition, source: Source) {
         self.checks.insert(check.id.clone(), (check, source));
     }
 
@@ -161,17 +163,6 @@ impl Definitions {
         };
         sidecars.into_iter().map(assign).collect()
     }
-}
-
-/// Validates a check in its stored form.
-pub(super) fn read_check(raw: &RawDefinition) -> Result<CheckDefinition, Error> {
-    maintenance::read(raw).map_or_else(|| Ok(raw.to_check()?), Ok)
-}
-
-/// The IDs of the checks that were registered inside a stored service.
-pub(super) fn check_ids(service: &RawDefinition) -> impl Iterator<Item = &str> {
-    let ids = service.0[CHECK_IDS].as_array().into_iter().flatten();
-    ids.filter_map(Value::as_str)
 }
 
 /// Removes the checks from a service, in the order of [`ServiceDefinition::checks`].

@@ -74,8 +74,8 @@ impl Local {
         table.former_ports.clear();
         (stored_checks.checks).retain(|id, _| !table.checks.contains_key(id));
         table.put(stored_checks, false, now);
-        let maintenance = persistence.load_empty_maintenance(table)?;
-        table.put(maintenance, false, now);
+        let damaged = persistence.load_damaged_checks(table)?;
+        table.put(damaged, false, now);
         table.restore_exposed_ports(&exposed_ports);
         *lock(&self.inner.damaged) = persistence.damaged();
         let mut results = persistence.load_results(table, now)?;

@@ -36,6 +36,19 @@ pub(super) fn read(raw: &RawDefinition) -> Option<CheckDefinition> {
     let id = raw.0["maintenance"].as_str()?;
     let [service, reason, token] =
         ["serviceid", "notes", "token"].map(|key| raw.0[key].as_str().unwrap_or_default());
+    Some(check(id, service, reason, token))
+}
+
+/// Keeps a service, or the node, out of service in the place of a check whose definition cannot be loaded.
+pub(super) fn for_damaged_check(id: &str, service: &str) -> CheckDefinition {
+    let reason = "The file of this check in the data directory is damaged: register the check again, or deregister it";
+    CheckDefinition {
+        name: "Damaged check".to_owned(),
+        ..check(id, service, reason, "")
+    }
+}
+
+fn check(id: &str, service: &str, reason: &str, token: &str) -> CheckDefinition {
     let (what, name) = match service {
         "" => ("node", "Node Maintenance Mode"),
         _ => ("service", "Service Maintenance Mode"),
@@ -46,7 +59,7 @@ pub(super) fn read(raw: &RawDefinition) -> Option<CheckDefinition> {
         ),
         reason => reason.to_owned(),
     };
-    Some(CheckDefinition {
+    CheckDefinition {
         id: id.to_owned(),
         name: name.to_owned(),
         notes,
@@ -61,5 +74,5 @@ pub(super) fn read(raw: &RawDefinition) -> Option<CheckDefinition> {
         failures_before_warning: 0,
         failures_before_critical: 0,
         token: Secret(token.to_owned()),
-    })
+    }
 }

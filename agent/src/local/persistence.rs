@@ -4,7 +4,7 @@
 //! Checks are written before their service and deleted after it, so that no crash leaves a service without its checks.
 
 mod directory;
-mod ports;
+mod notes;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::definitions::{Definitions, check_ids, read_check};
+use super::definitions::{Definitions, Source};
 use super::join::outer_join;
 use super::table::{LastResult, LocalCheck, Table};
 use super::{Error, maintenance};
-use crate::service_definition::RawDefinition;
+use crate::service_definition::{Kind, RawDefinition};
 use agent_env::Env;
 use agent_state::CheckStatus;
 use directory::{Changes, Directory};
@@ -31,7 +31,9 @@ pub(super) struct Persistence {
     services: Directory<Arc<RawDefinition>>,
     checks: Directory<Arc<RawDefinition>>,
     results: Directory<LastResult>,
-    /// Of sidecars from files. The others have theirs in their definition.
+    /// The service ID of each check from the API, for the case that its definition gets damaged.
+    owners: Directory<String>,
+    /// Proxies go on listening while the agent restarts. Only of sidecars from files: the others have theirs in their definition.
     sidecar_ports: Directory<u16>,
     exposed_ports: Directory<u16>,
 }
@@ -41,6 +43,7 @@ pub(super) struct Unstored {
     services: Changes<Arc<RawDefinition>>,
     checks: Changes<Arc<RawDefinition>>,
     results: Changes<LastResult>,
+    owners: Changes<String>,
     sidecar_ports: Changes<u16>,
     exposed_ports: Changes<u16>,
 }
@@ -50,6 +53,7 @@ impl Unstored {
         self.services.is_empty()
             && self.checks.is_empty()
             && self.results.is_empty()
+            && self.owners.is_empty()
             && self.sidecar_ports.is_empty()
             && self.exposed_ports.is_empty()
     }
@@ -85,13 +89,14 @@ impl Persistence {
             results: Directory::new(env.disk.clone(), checks.join(directory::RESULTS)),
             checks: Directory::new(env.disk.clone(), checks),
             // Every release skips names with a leading dot.
+            owners: Directory::new(env.disk.clone(), data_dir.join("checks/.owners")),
             exposed_ports: Directory::new(env.disk.clone(), data_dir.join("checks/.ports")),
             sidecar_ports: Directory::new(env.disk.clone(), data_dir.join("services/.ports")),
             env: env.clone(),
         }
     }
 
-    /// Reads the stored definitions. Damaged files are logged and left in place, with the rest of their service.
+    /// Reads the stored definitions. Damaged files are logged and left in place, those of services with their checks.
     ///
     /// Releases before 0.5.0 stored checks and sidecars inside their service. Such a file differs from the table, so
     /// the next [`Persistence::store`] splits it.
@@ -102,20 +107,12 @@ impl Persistence {
         let mut all = Definitions::default();
         self.checks.load(|file| {
             let raw = decode(file)?;
-            let check = read_check(&raw).map_err(|error| error.to_string())?;
-            all.add_check(&raw).map_err(|error| error.to_string())?;
-            Ok((check.id, raw))
+            Ok((all.add_check(&raw).map_err(|error| error.to_string())?, raw))
         })?;
         self.services.load(|file| {
             let raw = decode(file)?;
-            if let Some(id) = check_ids(&raw).find(|id| self.checks.is_damaged(id)) {
-                return Err(format!("the file of its check {id:?} cannot be read"));
-            }
-            let mut add = || -> Result<String, Error> {
-                let id = raw.split()?.0.to_service()?.service.id;
-                all.add_service(&raw, table).map(|()| id)
-            };
-            Ok((add().map_err(|error| error.to_string())?, raw))
+            let id = all.add_service(&raw, table);
+            Ok((id.map_err(|error| error.to_string())?, raw))
         })?;
         for (id, (check, _)) in &all.checks {
             if self.services.is_damaged(&check.service_id) {
@@ -136,14 +133,23 @@ impl Persistence {
     /// Reads the ports of sidecars from files, and those of exposed checks.
     pub(super) fn load_ports(&mut self) -> Result<[BTreeMap<String, u16>; 2], Error> {
         Ok([
-            self.sidecar_ports.load_ports()?,
-            self.exposed_ports.load_ports()?,
+            self.sidecar_ports.load_notes()?,
+            self.exposed_ports.load_notes()?,
         ])
     }
 
-    /// The maintenance checks whose files exist, but had no room for their content.
-    pub(super) fn load_empty_maintenance(&mut self, table: &Table) -> Result<Definitions, Error> {
+    /// Critical checks in the place of those whose files are damaged. The file of a maintenance check may also have had
+    /// no room for its content.
+    pub(super) fn load_damaged_checks(&mut self, table: &Table) -> Result<Definitions, Error> {
         let mut found = Definitions::default();
+        for (id, service) in self.owners.load_notes()? {
+            if self.checks.is_damaged(&id) && !table.checks.contains_key(&id) {
+                found.insert_check(
+                    maintenance::for_damaged_check(&id, &service),
+                    Source::Damaged,
+                );
+            }
+        }
         for service in table.services.keys().map(String::as_str).chain([""]) {
             let id = maintenance::id(service);
             if self.checks.is_damaged(&id) {
@@ -222,12 +228,19 @@ impl Persistence {
             }
         }
         Unstored {
-            sidecar_ports: self.sidecar_ports.unstored_ports(&table.services, |own| {
+            owners: self
+                .owners
+                .unstored_notes(&table.checks, |own| match own.source {
+                    Source::File => None,
+                    Source::Api(_) if own.definition.kind == Kind::Maintenance => None,
+                    Source::Api(_) | Source::Damaged => Some(&own.row.service_id),
+                }),
+            sidecar_ports: self.sidecar_ports.unstored_notes(&table.services, |own| {
                 (own.sidecar && own.source.stored().is_none()).then_some(own.row.port)
             }),
             exposed_ports: self
                 .exposed_ports
-                .unstored_ports(&table.checks, LocalCheck::assigned_port),
+                .unstored_notes(&table.checks, LocalCheck::assigned_port),
             services,
             checks,
             results,
@@ -240,6 +253,7 @@ impl Persistence {
             services,
             checks,
             results,
+            owners,
             sidecar_ports,
             exposed_ports,
         } = unstored;
@@ -258,8 +272,9 @@ impl Persistence {
         deleted
             .and(written)
             .and(self.write_results(results))
-            .and(self.sidecar_ports.store_ports(sidecar_ports))
-            .and(self.exposed_ports.store_ports(exposed_ports))
+            .and(self.owners.store_notes(owners))
+            .and(self.sidecar_ports.store_notes(sidecar_ports))
+            .and(self.exposed_ports.store_notes(exposed_ports))
     }
 
     fn write_definitions(
@@ -298,7 +313,10 @@ impl Persistence {
                 expires_unix_ms: left.map_or(0, |left| unix_ms + left.as_millis() as u64),
             };
             let outcome = self.results.write_unsynced(id, result, &json!(file));
-            if outcome.is_err() && stored.is_none_or(|stored| stored < result.status) {
+            // Without any file, a restart would also give a TTL check its initial status for a whole new TTL.
+            let would_look_better = stored.unwrap_or(CheckStatus::Passing) < result.status
+                || (stored.is_none() && result.expires.is_some());
+            if outcome.is_err() && would_look_better {
                 self.results.leave_empty(id);
             }
             written = written.and(outcome);

@@ -42,7 +42,7 @@ impl Local {
 
     async fn register(
         &self,
-        add: impl FnOnce(&mut Definitions, &Table) -> Result<(), Error>,
+        add: impl FnOnce(&mut Definitions, &Table) -> Result<String, Error>,
         replace_checks: bool,
     ) -> Result<(), Error> {
         let mut deregistered = self.watch_deregistrations();

@@ -326,7 +326,7 @@ impl Table {
             _ if !self.settings.acl_enabled => CatalogToken::Agent,
             _ if !token.0.is_empty() => CatalogToken::Explicit(token.clone()),
             Source::File => CatalogToken::Files,
-            Source::Api(_) => CatalogToken::Default,
+            Source::Api(_) | Source::Damaged => CatalogToken::Default,
         }
     }
 }

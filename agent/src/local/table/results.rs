@@ -176,6 +176,7 @@ impl Table {
                     (result.status, result.output.clone())
                 }
                 (Kind::Ttl(_), None) => (CheckStatus::Critical, expired(&result.output)),
+                (Kind::Maintenance, _) => continue,
                 (Kind::Alias { .. }, _) => (result.status, result.output.clone()),
                 // The service may have died with the agent, so only a new run improves on the initial status.
                 _ if result.status < check.row.status => continue,

@@ -143,24 +143,46 @@ async fn stored_script_is_critical_and_does_not_run_once_scripts_are_disabled() 
 }
 
 #[tokio::test]
-async fn service_with_a_damaged_check_waits_for_its_repair() {
+async fn damaged_check_is_critical_until_its_repair() {
     let agent = TestAgent::new();
-    let checks = json!([{"checkid": "a", "ttl": "1h"}, {"checkid": "b", "ttl": "1h"}]);
+    let files = [json!({"name": "api"})];
+    let local = agent.restart(&files).await;
     put(
-        &agent.restart(&[]).await,
-        json!({"name": "web", "checks": checks}),
+        &local,
+        json!({"name": "web", "check": {"checkid": "a", "ttl": "1h", "status": "passing"}}),
     )
     .await;
-    let intact = agent.env.disk.read(Path::new("/data/checks/a")).unwrap();
-    write(&agent, "/data/checks/a", "{");
-    let local = agent.restart(&[]).await;
-    assert_eq!(ids(&local), (vec![], vec![]));
+    let separate = check(json!({"Name": "b", "ServiceID": "api", "TTL": "1h"}));
+    local.register_check(&separate).await.unwrap();
+    let paths = ["/data/checks/a", "/data/checks/b"];
+    let intact = agent.env.disk.read(Path::new(paths[0])).unwrap();
+    paths.iter().for_each(|path| write(&agent, path, "{"));
+    for _ in 0..2 {
+        let local = agent.restart(&files).await;
+        for (id, service) in [("a", "web"), ("b", "api")] {
+            let row = local.check(id).unwrap().row;
+            assert_eq!((&*row.service_id, row.status), (service, Critical));
+        }
+        assert_eq!(local.damaged_files(), paths.map(Path::new));
+    }
+    write(&agent, paths[0], str::from_utf8(&intact).unwrap());
+    let local = agent.restart(&files).await;
+    local.register_check(&separate).await.unwrap();
+    for id in ["a", "b"] {
+        local.heartbeat(id, Passing, "").await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn deadline_that_a_full_disk_has_refused_is_not_renewed_by_a_restart() {
+    let (agent, disk) = with_disk();
+    disk.set_capacity(Some(0));
+    let files = [json!({"name": "web", "check": {"ttl": "1h", "status": "passing"}})];
+    assert_eq!(status(&agent.restart(&files).await, "service:web"), Passing);
     assert_eq!(
-        local.damaged_files(),
-        ["/data/services/web", "/data/checks/a"].map(Path::new)
+        status(&agent.restart(&files).await, "service:web"),
+        Critical
     );
-    write(&agent, "/data/checks/a", str::from_utf8(&intact).unwrap());
-    assert_eq!(ids(&agent.restart(&[]).await).1, ["a", "b"]);
 }
 
 #[tokio::test(start_paused = true)]
