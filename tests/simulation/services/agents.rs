@@ -221,7 +221,10 @@ impl Run {
         let at = self.soon();
         if let Some(agent) = self.agents.get_mut(&host) {
             let files = agent.files.clone();
-            agent.models().for_each(|model| model.start(&files, &at));
+            agent.model.start(&files, &at);
+            for model in &mut agent.maybe_stored {
+                model.start_outdated(&files, &at);
+            }
             agent.is_uncertain = !agent.maybe_stored.is_empty();
         }
         self.judge();

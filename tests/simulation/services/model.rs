@@ -143,6 +143,18 @@ impl Model {
         }
     }
 
+    /// A start from a disk that may still have this state. The deadline of a later TTL check was never stored then, so the
+    /// agent must assume that it has passed.
+    pub(super) fn start_outdated(&mut self, files: &Files, at: &Span) {
+        let stored = self.checks.clone();
+        self.start(files, at);
+        for (id, check) in &mut self.checks {
+            if matches!(check.definition.kind, Kind::Ttl(_)) && !stored.contains_key(id) {
+                check.next.0.start = Duration::ZERO;
+            }
+        }
+    }
+
     pub(super) fn set_port(&mut self, is_open: bool, at: &Span) {
         self.is_port_open = is_open;
         for check in self.checks.values_mut() {
