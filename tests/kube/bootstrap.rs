@@ -173,7 +173,6 @@ fn two_clusters_in_one_namespace_stay_separate() {
 /// The bootstrap continues after the operator was killed at any step. The test kills it after every new Event: each
 /// step and each result of a step has one.
 #[test]
-#[ignore = "make test-all"]
 fn a_bootstrap_survives_killing_the_operator_at_every_step() {
     let env = TestEnv::new("operator-killed");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");

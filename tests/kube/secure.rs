@@ -191,7 +191,6 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
 
 /// A new cluster has security enabled, its clients and backups work, and keys are rotated without an interruption.
 #[test]
-#[ignore = "make test-all"]
 fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
     let env = TestEnv::new("secure");
     env.apply("c", json!({"servers": 3, "clients": 1}));
@@ -328,7 +327,6 @@ fn start_unmanaged_client(env: &TestEnv, node: &str) {
 
 /// Security is enabled in an order in which all agents can communicate at any time.
 #[test]
-#[ignore = "make test-all"]
 fn security_can_be_enabled_on_a_running_cluster() {
     let env = TestEnv::new("secured").without_security();
     env.apply("c", json!({"servers": 3, "clients": 1}));
@@ -388,7 +386,6 @@ fn is_certified_in(env: &TestEnv, domain: &str) -> bool {
 }
 
 #[test]
-#[ignore = "make test-all"]
 fn certificates_follow_the_cluster_domain_without_a_restart() {
     let env = TestEnv::new("domain");
     let mut spec = json!({"servers": 1});
@@ -442,7 +439,6 @@ fn authority(name: &str) -> Authority {
 }
 
 #[test]
-#[ignore = "make test-all"]
 fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
     let env = TestEnv::new("own-ca");
     let (first, second) = (authority("first"), authority("second"));
@@ -475,7 +471,6 @@ fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
 
 /// A reload has to be requested over TLS, which the expired certificate prevents.
 #[test]
-#[ignore = "make test-all"]
 fn agents_whose_certificate_has_expired_get_a_new_one() {
     let env = TestEnv::new("expired");
     let ca = authority("ca");
