@@ -17,7 +17,6 @@ build_programs() {
     for program in coredns etcd helm kube-{apiserver,controller-manager,proxy,scheduler} kubectl kubelet; do
         ln -sf "conda/bin/$program" "$bin/"
     done
-    go build "${go_flags[@]}" -o "$bin/provisioner" .
     cc -static -Os -s -o "$bin/pause" pause/pause.c
 }
 
@@ -200,7 +199,7 @@ start_control_plane() {
         --use-service-account-credentials --service-account-private-key-file "$pki/accounts.key" \
         --root-ca-file "$pki/ca.crt" --leader-elect=false --node-monitor-grace-period 16s --node-monitor-period 2s
     start 1 kube-scheduler "$bin/kube-scheduler" --kubeconfig "$conf/kube-scheduler.kubeconfig" --leader-elect=false
-    start 1 provisioner "$bin/provisioner" -kubeconfig "$state/kubeconfig" -root "$state/volumes"
+    start 1 provisioner "$here/bare/provisioner" "$network.1:6443" "$pki" "$state/volumes"
     cat >"$conf/Corefile" <<EOF
 . {
     errors
