@@ -8,7 +8,7 @@ use std::any::TypeId;
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, ArgAction, Command, Parser};
+use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
 
 use super::Failure;
 use crate::config::keys::FlagKind;
@@ -52,9 +52,15 @@ impl FlagError {
 
 /// Parses the arguments of a command into `T`. `command` is what is typed after the program's name: `kv get`.
 pub(crate) fn parse<T: Parser>(command: &str, args: &[String]) -> Result<T, Failure> {
-    let normal = normalise(args, &T::command(), |_| None);
-    let normal = normal.map_err(|error| explain::<T>(command, &error))?;
-    parse_normal(&normal)
+    from_matches(&matches(T::command(), command, args)?)
+}
+
+/// The part of [`parse`] that is not generic, so that it is compiled once and not for each command.
+fn matches(parser: Command, command: &str, args: &[String]) -> Result<ArgMatches, Failure> {
+    match normalise(args, &parser, |_| None) {
+        Ok(normal) => normal_matches(parser, &normal),
+        Err(error) => Err(explain_with(parser, command, &error)),
+    }
 }
 
 /// Whether a switch is on.
@@ -64,20 +70,30 @@ pub(crate) fn on(switch: Option<bool>) -> bool {
 
 /// Parses a normalised command line. [`parse`] is enough for commands without unsupported flags.
 pub(crate) fn parse_normal<T: Parser>(normal: &Normal) -> Result<T, Failure> {
+    from_matches(&normal_matches(T::command(), normal)?)
+}
+
+fn normal_matches(parser: Command, normal: &Normal) -> Result<ArgMatches, Failure> {
     // Go takes the last of a repeated flag; clap would refuse the second.
-    let command = T::command().no_binary_name(true).args_override_self(true);
-    let matches = command.try_get_matches_from(normal.args.iter().map(OsString::from));
-    matches
-        .and_then(|matches| T::from_arg_matches(&matches))
-        .map_err(|error| Failure::Usage(message(&error)))
+    let parser = parser.no_binary_name(true).args_override_self(true);
+    let matches = parser.try_get_matches_from(normal.args.iter().map(OsString::from));
+    matches.map_err(|error| Failure::Usage(message(&error)))
+}
+
+fn from_matches<T: Parser>(matches: &ArgMatches) -> Result<T, Failure> {
+    T::from_arg_matches(matches).map_err(|error| Failure::Usage(message(&error)))
 }
 
 /// Turns an error of [`normalise`] into a failure, or into the help text when that was asked for.
 pub(crate) fn explain<T: Parser>(command: &str, error: &FlagError) -> Failure {
+    explain_with(T::command(), command, error)
+}
+
+/// As [`explain`], for a parser that was adapted.
+pub(crate) fn explain_with(parser: Command, command: &str, error: &FlagError) -> Failure {
     match error {
-        FlagError::Help => Failure::Help(help(T::command(), command)),
+        FlagError::Help => Failure::Help(help(parser, command)),
         FlagError::Unknown(flag) => {
-            let parser = T::command();
             let shown = parser.get_arguments().filter(|arg| !arg.is_hide_set());
             let meant = suggest::closest(flag, shown.filter_map(Arg::get_long));
             let meant = meant.map(|name| format!("\nDid you mean -{name}?"));
