@@ -51,9 +51,15 @@ pub(crate) fn page() -> String {
     page
 }
 
+/// Whether a reload applies the key, or a block that contains it.
+fn is_reloadable(key: &str) -> bool {
+    let mut blocks = key.match_indices('.').map(|(end, _)| &key[..end]);
+    is_live_in_this_release(key) || blocks.any(is_live_in_this_release)
+}
+
 fn describe(key: &str, effect: Effect) -> String {
     match effect {
-        Effect::Used if is_live_in_this_release(key) => "used, reloadable".to_owned(),
+        Effect::Used if is_reloadable(key) => "used, reloadable".to_owned(),
         Effect::Used => "used".to_owned(),
         Effect::Renamed(new) => {
             let also = ALSO_ENABLED.iter().find(|(old, _)| *old == key);
