@@ -1,4 +1,4 @@
-# Builds an image from source: docker build --target agent|operator|consul --tag NAME .
+# Builds an image from source: DOCKER_BUILDKIT=1 docker build --target agent|operator|consul --tag NAME .
 #
 #   agent, operator   only the binary and its C library: what the operator runs
 #   consul            the agent with the conventions of Consul's image (docs/start/docker.md)

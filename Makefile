@@ -4,7 +4,8 @@ CARGO ?= cargo
 SEEDS ?= 200
 ROUNDS ?= 50
 LONG_ROUNDS ?= 10
-KUBE_NODES ?= 1
+FRESH_SUITES ?= bookworm trixie
+FRESH_ACCOUNTS ?= root user
 DEMO_DIR ?= target/demo
 # From the list that kustomize reads, so that `make fix` also writes those of new resources.
 CRDS := $(addprefix crds/,$(shell sed -n 's/^  - //p' crds/kustomization.yaml))
@@ -13,12 +14,11 @@ KEY_REFERENCE := docs/reference/configuration-keys.md
 MANIFEST := deploy/install.yaml
 # The machines for which a release has programs, as Debian calls them.
 ARCHITECTURES ?= amd64 arm64
-export PATH := $(CURDIR)/target/tools/bin:$(HOME)/.cargo/bin:$(PATH)
+export PATH := $(CURDIR)/target/tools/bin:$(HOME)/.cargo/bin:$(PATH):/usr/sbin:/sbin
 
 # How long `make verify` tries to fetch the advisory database, in seconds.
 ADVISORIES_WITHIN ?= 60
-DENY_CONFIG ?= deny.toml
-ADVISORIES = cargo-deny --config $(DENY_CONFIG) --offline check advisories
+ADVISORIES = cargo-deny --offline check advisories
 
 # Features of shared dependencies follow from the packages that a command names. All commands for tests name the whole workspace,
 # or cargo would compile the agent and the operator again for some of them.
@@ -32,19 +32,18 @@ RELEASE_PROGRAMS := -p agent -p operator --bin agent --bin operator
 
 # Notes the time of steps and of test programs.
 TIMED := $(CURDIR)/tests/timed
-RUNNER := --config 'target."cfg(all())".runner = "$(TIMED)"'
 
-# Tests of real processes wait most of the time: more of them run at once than there are cores.
-export RUST_TEST_THREADS ?= 4
-
-# Property tests try the same cases for every change, so that only the change can fail them. `make test-all` tries new ones.
-export PROPTEST_RNG_SEED ?= $(if $(filter test-all,$(MAKECMDGOALS)),$(shell date +%Y%m%d),0)
+# All targets share one build. Incremental compilation and line tables would delay the first cluster and the first test.
+export CARGO_INCREMENTAL ?= 0
+export CARGO_PROFILE_DEV_DEBUG ?= false
+# Otherwise each test program would ask cargo for the binaries (tests/harness/binary.rs).
+export BINARIES_ARE_BUILT := 1
 
 # The steps share the target directory and the cores.
 .NOTPARALLEL:
 .DEFAULT_GOAL := demo
 .PHONY: help screenshots demo prepare docs test test-all test-local test-kube lint bench compare verify fix soak old-bugs advisories try-advisories workflows \
-    sbom images push-images release compare-migration profile test-containers
+    sbom images push-images release compare-migration profile test-containers kind test-e2e test-web test-fresh run-tests
 
 ## Lists the targets
 help:
@@ -52,11 +51,10 @@ help:
 	    n { sub(/:.*/, ""); for (i = 0; i < n; i++) printf "%-18s %s\n", i ? "" : $$0, text[i]; n = 0 }' $(MAKEFILE_LIST)
 
 # In a terminal it goes on until Ctrl-C, so that one can kill agents and watch. Otherwise it ends by itself.
-# It shares the compiled dependencies with the tests. Incremental compilation and line tables would only delay the first cluster.
 ## Builds both binaries, and forms a cluster on this machine by the manual bootstrap
 demo:
 	@tests/setup build
-	CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false $(CARGO) build $(PROGRAMS)
+	$(CARGO) build $(PROGRAMS)
 	@if [ -t 1 ]; then \
 	    exec target/debug/operator local up --dir $(DEMO_DIR); \
 	else \
@@ -65,47 +63,69 @@ demo:
 	    code=$$?; target/debug/operator local down --dir $(DEMO_DIR); exit $$code; \
 	fi
 
-# Installs what all goals need before anything is compiled, and forgets the times of an earlier run.
+## Creates a cluster with kind, and installs the operator there, from the build of `demo`
+kind:
+	@deploy/kind check
+	@tests/setup build
+	$(CARGO) build $(PROGRAMS)
+	deploy/kind
+
+# The parts of tests/run that the goals ask for. One run has all of them, so that they overlap.
 needs = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
+PARTS := $(call needs,test test-local test-all,basic) $(call needs,test-e2e test-local test-all,local) \
+    $(call needs,test-e2e test-kube test-all,kube)
+E2E_PARTS := $(filter local kube,$(PARTS))
+
+# Installs what all goals need before anything is compiled, and forgets the times of an earlier run.
 prepare:
 	@$(TIMED) start
-	@$(TIMED) step "set-up" tests/setup build $(call needs,lint verify test-all,lint) \
-	    $(call needs,test test-all test-local bench,local) $(call needs,test test-all test-kube,kube) $(call needs,test-all,programs)
+	@$(TIMED) step "set-up" tests/setup $(sort build $(E2E_PARTS) $(if $(E2E_PARTS),release) $(call needs,lint verify,lint) \
+	    $(call needs,bench,local) $(call needs,test-web,browser) $(call needs,test-fresh,fresh) \
+	    $(call needs,test-all,lint local release programs))
 
-## Installs what the tests need, runs each kind of test, and prints the time of each step
-test: test-local test-kube
-	@$(TIMED) table
+run-tests: prepare
+	@CARGO="$(CARGO)" tests/run $(PARTS)
 
+# Without a recipe, make would end with "Nothing to be done" for a second goal.
+test test-e2e test-local test-kube:
+	@:
+
+## The tests that need only Rust and a C compiler: units, simulations, real processes
+test: run-tests
+
+## The tests that need more, which it installs: Kubernetes, browser, Envoy, foreign clients, namespaces, the last release
+test-e2e: run-tests
+
+ifneq ($(filter test-all,$(MAKECMDGOALS)),)
 # The tests that store the data and names of a release are ignored, too.
-test-all: TEST_OPTIONS := --include-ignored --skip=make_the_
-test-all: KUBE_NODES := 3
-test-all: export SEEDS := 5
-test-all: export KILLS := 200
-## `lint`, `docs` and `test`, with the variants: ignored tests, more seeds, three nodes
-test-all: lint docs test
+export TEST_OPTIONS := --include-ignored --skip=make_the_
+export TEST_DEADLINE ?= 3h
+export PROPTEST_RNG_SEED ?= $(shell date +%Y%m%d)
+export KUBE_NODES := 3
+export SEEDS := 5
+export KILLS := 200
+endif
+## `lint`, `docs`, `test` and `test-e2e`, with the variants: ignored tests, more seeds, three nodes
+## PARTS=basic, local or kube: one part of the tests
+test-all: lint docs run-tests
 
-# Tests of real processes start the programs from target/debug. Examples in documentation are no tests here,
-# and looking for them takes a minute: hence `--tests`.
-# If test-kube follows, its Kubernetes is installed while these tests wait. test-kube repeats an attempt that failed.
-## The part of `test` that needs no Kubernetes
-test-local: prepare
-	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) --tests
-	CARGO=$(CARGO) $(TIMED) step "build release 0.4.0" tests/releases/build 0.4.0
-	tests/simulation/bugs/run check
-	$(call needs,test test-all test-kube,nice -n 19 tests/kube/testbed tools >/dev/null 2>&1 &)
-	tests/overlap $(CARGO) test --workspace --locked --tests -- $(TEST_OPTIONS) $$(tests/skipped $(TEST_OPTIONS))
+## `test` and `test-e2e`, without Kubernetes
+test-local: run-tests
 
-## The end-to-end tests, on kind or, without Docker, on tests/kube/bare
-## KUBE_TESTS=admission: only tests with this in their name
-test-kube: prepare
+## The tests on Kubernetes: on kind or, without Docker, on tests/kube/bare
+## KUBE_TESTS=admission: only tests with this in their name; KUBE_NODES=3: more nodes
+test-kube: run-tests
+
+## The tests of the web interface, in a browser
+test-web: prepare
 	$(CARGO) build $(PROGRAMS)
-	$(TIMED) step "install Kubernetes" tests/kube/testbed tools
-	$(TIMED) step "build pod tests" $(CARGO) test --locked -p tests --test kube --no-run
-	$(TIMED) step "start Kubernetes" tests/kube/testbed up $(KUBE_NODES)
-	$(TIMED) step "build images" tests/kube/testbed images
-	tests/kube/testbed run $(CARGO) test --offline --locked -p tests --test kube $(RUNNER) -- --test-threads=4 \
-	    $(TEST_OPTIONS) $(KUBE_TESTS); \
-	    code=$$?; tests/kube/testbed down; exit $$code
+	$(CARGO) test --workspace --locked --test web -- $(TEST_OPTIONS)
+
+## Tries `demo` and `test` on minimal Debian systems, as root and as an ordinary user; needs root
+## FRESH_SUITES=trixie FRESH_ACCOUNTS=user: one of the four runs
+test-fresh: prepare
+	for suite in $(FRESH_SUITES); do for account in $(FRESH_ACCOUNTS); do tests/fresh-system $$suite $$account || exit; done; done
+	@$(TIMED) table
 
 ## Records a profile for 15 minutes, with which `images` builds faster binaries for this kind of machine
 profile:
@@ -167,11 +187,12 @@ old-bugs:
 lint: prepare
 	$(CARGO) fmt --all --check
 	tests/lint-scripts
+	tests/simulation/bugs/run check
 	$(TIMED) step "clippy" $(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	@# --all-targets leaves out a target with `test = false`.
-	$(CARGO) clippy --workspace --test kube --locked -- -D warnings
+	@# --all-targets leaves out the targets with `test = false`.
+	$(CARGO) clippy --workspace --test '*' --locked -- -D warnings
 	@# Together with the tests that follow, no core idles while one large crate is compiled.
-	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) $(call needs,test test-all test-local,--tests)
+	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) $(if $(filter basic local,$(PARTS)),--tests)
 	@for crd in $(CRDS); do \
 	    target/debug/operator crd $$(basename $$crd .yaml) | diff -u $$crd - || exit 1; \
 	done
@@ -195,7 +216,7 @@ verify: lint docs
 fix:
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged
-	$(CARGO) clippy --workspace --test kube --locked --fix --allow-dirty --allow-staged
+	$(CARGO) clippy --workspace --test '*' --locked --fix --allow-dirty --allow-staged
 	$(CARGO) build $(PROGRAMS)
 	for crd in $(CRDS); do target/debug/operator crd $$(basename $$crd .yaml) > $$crd; done
 	target/debug/operator crd --reference > $(CRD_REFERENCE)
@@ -213,7 +234,7 @@ workflows:
 # Advisories where the database can be fetched. Where the network is missing, so is the database: that is said, and is no
 # failure, or nobody could work there.
 try-advisories:
-	@if why=$$(timeout $(ADVISORIES_WITHIN) cargo-deny --config $(DENY_CONFIG) fetch db 2>&1); then \
+	@if why=$$(timeout $(ADVISORIES_WITHIN) cargo-deny fetch db 2>&1); then \
 	    $(ADVISORIES); \
 	else \
 	    why=$$(printf '%s\n' "$$why" | sed '/^$$/d' | tail -n 1); \
@@ -222,7 +243,7 @@ try-advisories:
 
 ## Checks dependencies against the advisory database, and fails if that cannot be fetched
 advisories:
-	cargo-deny --config $(DENY_CONFIG) fetch db
+	cargo-deny fetch db
 	$(ADVISORIES)
 
 # A file for each program's package, of what is linked into it. Tests and what only builds need is not in it.
@@ -254,7 +275,7 @@ test-containers:
 	$(CARGO) build $(PROGRAMS)
 	deploy/image-context target/debug/agent target/image/agent-test
 	docker build --tag localhost/agent:test --file deploy/agent.Dockerfile target/image/agent-test
-	docker build --tag localhost/consul:test --target consul --build-arg AGENT_IMAGE=localhost/agent:test \
+	DOCKER_BUILDKIT=1 docker build --tag localhost/consul:test --target consul --build-arg AGENT_IMAGE=localhost/agent:test \
 	    $(if $(CONSUL_BASE),--build-arg CONSUL_BASE=$(CONSUL_BASE)) .
 	tests/containers/run localhost/consul:test
 

@@ -95,6 +95,7 @@ fn test_name() -> String {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn commands_of_every_page_work() {
     let pages = Page::all(Path::new(ROOT));
     if let Ok(name) = env::var(PAGE) {

@@ -1,14 +1,14 @@
 //! Checks that every page can be found: in the index, and where messages, samples and comments name it.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 
 use crate::ROOT;
 use crate::page::{Page, has_heading};
 
 const DIRECTORY: &str = "docs/";
 const INDEX: &str = "docs/README.md";
+const GENERATED: [&str; 3] = [".git", "node_modules", "target"];
 
 /// The pages that a text names by their path in the repository, each with its anchor or an empty one.
 fn named_pages(text: &str) -> impl Iterator<Item = (&str, &str)> {
@@ -27,25 +27,30 @@ fn named_pages(text: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The files that git tracks.
-fn tracked_files() -> Vec<String> {
-    let mut git = Command::new("git");
-    let output = git.args(["ls-files", "-z"]).current_dir(ROOT).output();
-    let output = output.expect("git runs");
-    assert!(output.status.success(), "{output:?}");
-    let names = String::from_utf8_lossy(&output.stdout);
-    names.split_terminator('\0').map(str::to_owned).collect()
+/// The files below a directory, without what tools have put there. A source archive has no git to ask.
+fn source_files(directory: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        if !path.is_dir() {
+            files.push(path);
+        } else if !GENERATED.iter().any(|name| path.ends_with(name)) {
+            files.extend(source_files(&path));
+        }
+    }
+    files
 }
 
 #[test]
-fn pages_that_tracked_files_name_exist() {
+fn pages_that_source_files_name_exist() {
     let root = Path::new(ROOT);
     let (mut found, mut broken) = (0, Vec::new());
-    for file in tracked_files() {
+    for file in source_files(root) {
         // Binary files name no pages.
-        let Ok(text) = fs::read_to_string(root.join(&file)) else {
+        let Ok(text) = fs::read_to_string(&file) else {
             continue;
         };
+        let file = file.display();
         let lines = (1..).zip(text.lines());
         for (number, line) in lines.filter(|(_, line)| line.contains(DIRECTORY)) {
             for (page, anchor) in named_pages(line) {

@@ -1,8 +1,11 @@
+use std::env;
 use std::path::PathBuf;
+use std::process::Command;
+use std::sync::LazyLock;
 
 /// `target/PROFILE` of the running test.
 fn folder() -> PathBuf {
-    let test = std::env::current_exe().expect("the running test has a path");
+    let test = env::current_exe().expect("the running test has a path");
     // target/PROFILE/deps/TEST for a test, target/PROFILE/bench for a program.
     let folder = test
         .ancestors()
@@ -13,7 +16,7 @@ fn folder() -> PathBuf {
         .to_owned()
 }
 
-/// The release before this one, which `make test` builds.
+/// The release before this one, which `make test-e2e` builds.
 pub const LAST_RELEASE: &str = "0.4.0";
 
 /// Path of the agent of an earlier release.
@@ -21,20 +24,51 @@ pub const LAST_RELEASE: &str = "0.4.0";
 /// # Panics
 /// When it has not been built.
 pub fn released_agent(version: &str) -> PathBuf {
+    crate::tier::require_e2e_tier("an earlier release");
     let program = folder().join(format!("../release-{version}/agent"));
     assert!(
         program.is_file(),
-        "{} is missing: build it first, with `tests/releases/build {version}` (`make test` does)",
+        "{} is missing: build it first, with `tests/releases/build {version}` (`make test-e2e` does)",
         program.display()
     );
     program
 }
 
-/// Path of the program `name`, built earlier in the profile of the running test.
+/// Brings both binaries up to date, because `cargo test` builds those of a package only for that package's own tests.
+/// Does nothing outside of `cargo test`, or if make has built them.
+fn build_binaries() -> Result<(), String> {
+    let folder = folder();
+    let is_test = env::current_exe().is_ok_and(|test| test.starts_with(folder.join("deps")));
+    let is_needed = is_test && env::var_os("BINARIES_ARE_BUILT").is_none();
+    let Some(cargo) = env::var_os("CARGO").filter(|_| is_needed) else {
+        return Ok(());
+    };
+    let mut build = Command::new(cargo);
+    build.args(["build", "--workspace", "--bin=agent", "--bin=operator"]);
+    build.arg("--target-dir").args(folder.parent());
+    if !folder.ends_with("debug") {
+        build.arg("--profile").args(folder.file_name());
+    }
+    // Build scripts watch the variables that describe a package. With those of the test, cargo would run them again.
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            build.env_remove(name);
+        }
+    }
+    build.current_dir(env!("CARGO_MANIFEST_DIR"));
+    crate::run_command(&mut build).map(drop)
+}
+
+/// Path of the program `name`, in the profile of the running test.
 ///
 /// # Panics
-/// When it has not been built: cargo builds the binaries of a package only for that package's own tests.
+/// When it is missing and cannot be built.
 pub fn binary(name: &str) -> PathBuf {
+    static BUILT: LazyLock<Result<(), String>> = LazyLock::new(build_binaries);
+    if let Err(output) = &*BUILT {
+        panic!("cannot build the binaries: {output}");
+    }
     let program = folder().join(name);
     assert!(
         program.is_file(),

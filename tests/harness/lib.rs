@@ -19,6 +19,7 @@ mod raft_rules;
 mod registers;
 mod slow_disk;
 mod small_disk;
+mod tier;
 mod wait;
 
 pub use address::AddressBlock;

@@ -1,5 +1,7 @@
 use std::process::Command;
 
+use crate::tier::require_e2e_tier;
+
 /// Environment variable with the name of the test, in the process that has its own network.
 const INSIDE: &str = "TEST_IN_OWN_NETWORK";
 
@@ -26,6 +28,7 @@ pub fn ip(arguments: &str) {
 #[track_caller]
 #[must_use]
 pub fn as_root() -> bool {
+    require_e2e_tier("root or user namespaces");
     if rustix::process::geteuid().is_root() && std::env::var_os(INSIDE).is_none() {
         return true;
     }
@@ -44,6 +47,7 @@ pub fn as_root() -> bool {
 /// If the test fails there, or if this needs more rights: root, or unprivileged user namespaces.
 #[track_caller]
 pub fn in_own_network(test: &str) -> bool {
+    require_e2e_tier("namespaces");
     if std::env::var_os(INSIDE).is_some_and(|name| name == test) {
         ip("link set lo up");
         return true;

@@ -5,6 +5,8 @@ use std::process::Command;
 #[test]
 #[ignore = "make test-all"]
 fn a_large_pool_forms_and_is_served_again_after_a_restart_of_all_servers() {
+    // The benchmark does not build the agent.
+    tests::binary("agent");
     let output = Command::new(env!("CARGO_BIN_EXE_bench"))
         .env("BENCH", "hollow")
         .env("BENCH_HOLLOW", "300")

@@ -165,6 +165,7 @@ fn a_client_that_restarts_without_a_leave_keeps_its_services_in_the_catalog() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn process_1_reaps_orphans_and_follows_signals() {
     let mut cluster = Cluster::new();
     let a = &mut cluster["A"];

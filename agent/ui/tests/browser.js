@@ -38,7 +38,7 @@ assert.ok(servers[0], "SERVERS names no address");
 export const management = process.env.TOKEN ?? "";
 
 /**
- * A test that is not the main path through its page. `make test` leaves these out, by setting `MAIN_PATHS`.
+ * A test that is not the main path through its page. `make test-e2e` leaves these out, by setting `MAIN_PATHS`.
  * @param {string} name
  * @param {(test: import("node:test").TestContext) => Promise<void> | void} body
  */

@@ -169,6 +169,7 @@ fn a_watcher_that_shares_a_shorter_request_waits_for_its_own_time() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn cached_results_follow_changes_and_outlast_the_servers() {
     let settings = r#"dns_config { use_cache = true } performance { rpc_hold_timeout = "500ms" }"#;
     let mut cluster = server_and_client("", settings);

@@ -82,6 +82,7 @@ fn a_restored_snapshot_is_on_every_server() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_snapshot_has_the_format_that_its_client_reads_and_each_is_restored() {
     const GZIP: &[u8] = &[0x1f, 0x8b];
     let cluster = Cluster::bootstrapped();

@@ -46,6 +46,7 @@ fn cut(one: &Agent, other: &Agent) {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off() {
     if !in_own_network(
         "api::cut_off_server::cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off",
@@ -102,6 +103,7 @@ fn cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_client_that_cannot_reach_the_leader_is_served_through_a_follower() {
     if !in_own_network(
         "api::cut_off_server::a_client_that_cannot_reach_the_leader_is_served_through_a_follower",

@@ -141,6 +141,7 @@ fn http(ip: IpAddr) -> Http {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn servers_with_ipv6_alone_form_a_cluster() {
     if !in_own_network("api::ipv6::servers_with_ipv6_alone_form_a_cluster") {
         return;
@@ -194,6 +195,7 @@ fn servers_with_ipv6_alone_form_a_cluster() {
 
 /// A client of each family asks an agent that listens on 0.0.0.0, alone and next to `::1`.
 #[test]
+#[ignore = "make test-e2e"]
 fn clients_of_both_families_reach_one_wildcard_address() {
     if !in_own_network("api::ipv6::clients_of_both_families_reach_one_wildcard_address") {
         return;

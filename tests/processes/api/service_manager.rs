@@ -47,6 +47,7 @@ fn agent_reports_its_state_and_runs_its_watches_until_it_ends() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_stuck_agent_says_so_gives_up_to_the_watchdog_and_still_ends_on_sigterm() {
     let mut cluster = Cluster::new();
     let (notify, pipe) = (cluster.path("notify"), cluster.path("pipe"));
@@ -71,15 +72,13 @@ fn a_stuck_agent_says_so_gives_up_to_the_watchdog_and_still_ends_on_sigterm() {
         notify.display()
     );
     let a = &mut cluster["A"];
-    a.start_through(&[
-        "unshare",
-        "--map-root-user",
-        "--mount",
-        "sh",
-        "-c",
-        &script,
-        "sh",
-    ]);
+    let mut launcher = vec!["unshare", "--mount"];
+    // In a user namespace, root would lose its access to the directories of other users.
+    if !rustix::process::geteuid().is_root() {
+        launcher.push("--map-root-user");
+    }
+    launcher.extend(["sh", "-c", &script, "sh"]);
+    a.start_through(&launcher);
     a.start(&[
         "-server",
         "-bootstrap",

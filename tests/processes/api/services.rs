@@ -349,6 +349,7 @@ fn openssl(cluster: &Cluster, arguments: &str) -> Process {
 
 /// The servers are OpenSSL's, because rustls has neither these keys nor these cipher suites.
 #[test]
+#[ignore = "make test-e2e"]
 fn https_checks_accept_the_servers_that_go_accepts() {
     let mut cluster = Cluster::new();
     let ip = cluster.block.ip(9);

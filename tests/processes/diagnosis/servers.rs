@@ -50,6 +50,7 @@ fn the_first_server_is_restarted_without_its_flag() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn an_upgrade_can_be_followed() {
     let mut cluster = Cluster::new();
     cluster["C"].set_program(&released_agent(LAST_RELEASE));

@@ -146,6 +146,7 @@ fn records_say_who_did_what_and_have_no_secrets() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn full_disk_loses_counted_records_and_no_request() {
     if !tests::as_root() {
         return;

@@ -88,6 +88,7 @@ fn agents_correct_their_services_after_each_restore_without_the_periodic_sync() 
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_server_of_the_last_release_applies_a_restore_of_a_cluster_with_raised_indexes() {
     let mut cluster = Cluster::new();
     let file = cluster.path("state.snap").display().to_string();

@@ -142,6 +142,7 @@ fn a_server_without_any_descriptor_says_so_and_recovers() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_server_without_inodes_says_so_and_recovers() {
     if !tests::as_root() {
         return;

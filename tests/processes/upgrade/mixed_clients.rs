@@ -76,16 +76,19 @@ fn assert_health_reaches_the_catalog(server: &Path, client: &Path) {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_client_reports_health_to_a_server_of_the_last_release() {
     assert_health_reaches_the_catalog(&released_agent(LAST_RELEASE), &binary("agent"));
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_client_of_the_last_release_reports_health() {
     assert_health_reaches_the_catalog(&binary("agent"), &released_agent(LAST_RELEASE));
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_client_keeps_its_services_and_checks_through_upgrades_and_downgrades() {
     let (old, new) = (released_agent(LAST_RELEASE), binary("agent"));
     for (first, second) in [(&old, &new), (&new, &old)] {
@@ -115,6 +118,7 @@ fn a_client_keeps_its_services_and_checks_through_upgrades_and_downgrades() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_failure_reaches_a_server_of_the_last_release_after_the_token_is_deleted() {
     let cluster = start(&released_agent(LAST_RELEASE), &binary("agent"));
     register_api(&cluster);

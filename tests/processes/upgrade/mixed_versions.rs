@@ -165,6 +165,7 @@ fn version(agent: &Agent) -> String {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
     let (old, new) = (released_agent(LAST_RELEASE), binary("agent"));
     let mut cluster = Cluster::new();

@@ -32,6 +32,7 @@ fn package(folder: &Path) -> PathBuf {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn the_debian_package_hides_secrets_and_leaves_consuls_names_free() {
     let folder = tempfile::tempdir().expect("room");
     let package = package(folder.path());
@@ -57,6 +58,7 @@ fn the_debian_package_hides_secrets_and_leaves_consuls_names_free() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn the_debian_package_depends_on_what_its_service_and_its_binary_need() {
     let folder = tempfile::tempdir().expect("room");
     let mut field = Command::new("dpkg-deb");
@@ -65,6 +67,7 @@ fn the_debian_package_depends_on_what_its_service_and_its_binary_need() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn publishing_reports_the_digests_of_images_and_chart() {
     let folder = tempfile::tempdir().expect("room");
     let digest = |digit: &str| format!("sha256:{}", digit.repeat(64));
@@ -105,6 +108,7 @@ fn dpkg(root: &Path, action: &str, package: &OsStr) {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn the_debian_package_starts_nothing_and_deletes_no_data() {
     let folder = tempfile::tempdir().expect("room");
     let package = package(folder.path());
@@ -152,6 +156,7 @@ fn the_debian_package_starts_nothing_and_deletes_no_data() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn the_service_file_has_no_mistakes() {
     let folder = tempfile::tempdir().expect("room");
     let file = folder.path().join(format!("{NAME}.service"));
@@ -163,14 +168,12 @@ fn the_service_file_has_no_mistakes() {
         .arg("verify")
         .arg(&file)
         .output();
-    let Ok(output) = verify else {
-        println!("not checked: there is no systemd-analyze");
-        return;
-    };
+    let output = verify.expect("systemd-analyze (Debian: systemd) runs");
     // It also reads the units of the machine, and may complain about them.
     let messages = String::from_utf8_lossy(&output.stderr);
     let mut ours = messages.lines().filter(|line| line.contains(NAME));
     assert_eq!(ours.next(), None, "{messages}");
+    assert!(output.status.success(), "{messages}");
 }
 
 #[test]
