@@ -1,4 +1,4 @@
-# What .ci/run does, without the tests on Kubernetes, which are in kube.yml.
+# What .ci/run does, without the tests on Kubernetes, which are in kube.yml, and with those of the image for Docker.
 name: ci
 on:
   push:
@@ -10,6 +10,15 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 jobs:
+  # As a reader runs them: an ordinary user, no history and no cache.
+  readme:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+      - run: make demo
+      - run: make test
+
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -31,4 +40,4 @@ jobs:
             target
           key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
       # Some tests need network namespaces and small file systems of their own, hence root.
-      - run: sudo --preserve-env=HOME,PATH env "PATH=$PATH" .ci/run verify test-local
+      - run: sudo --preserve-env=HOME,PATH env "PATH=$PATH" .ci/run verify advisories test-local test-containers

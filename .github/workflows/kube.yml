@@ -30,6 +30,7 @@ jobs:
             ~/.cargo/registry
             target
           key: kube-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+      - run: sudo apt-get update && sudo apt-get install --yes lua5.1
       - run: make test-kube
         env:
           PROVIDER: kind

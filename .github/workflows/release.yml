@@ -1,5 +1,5 @@
 # Publishes a release when a tag such as v1.2.3 is pushed: images, chart and files, all with their provenance. How to make one:
-# docs/reference/releases.md.
+# docs/reference/releases.md. Actions are pinned by commit, because a tag can be moved.
 name: release
 on:
   push:
@@ -21,7 +21,7 @@ jobs:
       registry: ${{ steps.names.outputs.registry }}
       version: ${{ steps.names.outputs.version }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
       - id: names
         run: |
           version=$(deploy/release/version "$TAG")
@@ -29,16 +29,21 @@ jobs:
           # Names of images have small letters.
           echo "registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" >>"$GITHUB_OUTPUT"
 
+  # Every job that publishes comes after this one.
+  tests:
+    needs: names
+    uses: ./.github/workflows/test-all.yml
+
   files:
     needs: names
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
       - run: make release
         env:
           REGISTRY: ${{ needs.names.outputs.registry }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         with:
           name: dist
           path: target/dist
@@ -46,7 +51,7 @@ jobs:
 
   # Each image is built on a machine of its kind, because it contains the C library of that machine.
   images:
-    needs: names
+    needs: [names, tests]
     strategy:
       matrix:
         include:
@@ -60,7 +65,7 @@ jobs:
       contents: read
       packages: write
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
       - run: deploy/release/publish login
         env:
           REGISTRY: ${{ needs.names.outputs.registry }}
@@ -83,8 +88,8 @@ jobs:
     env:
       REGISTRY: ${{ needs.names.outputs.registry }}
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with:
           name: dist
           path: target/dist
@@ -93,25 +98,25 @@ jobs:
           GH_TOKEN: ${{ github.token }}
       - id: digests
         run: deploy/release/publish index >>"$GITHUB_OUTPUT"
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest-build-provenance@96278af6caaf10aea03fd8d33a09a777ca52d62f # v3.2.0
         if: env.ATTEST == 'true'
         with:
           subject-name: ${{ env.REGISTRY }}/agent
           subject-digest: ${{ steps.digests.outputs.agent }}
           push-to-registry: true
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest-build-provenance@96278af6caaf10aea03fd8d33a09a777ca52d62f # v3.2.0
         if: env.ATTEST == 'true'
         with:
           subject-name: ${{ env.REGISTRY }}/operator
           subject-digest: ${{ steps.digests.outputs.operator }}
           push-to-registry: true
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest-build-provenance@96278af6caaf10aea03fd8d33a09a777ca52d62f # v3.2.0
         if: env.ATTEST == 'true'
         with:
           subject-name: ${{ env.REGISTRY }}/consul
           subject-digest: ${{ steps.digests.outputs.consul }}
           push-to-registry: true
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest-build-provenance@96278af6caaf10aea03fd8d33a09a777ca52d62f # v3.2.0
         if: env.ATTEST == 'true'
         with:
           subject-name: ${{ env.REGISTRY }}/charts/consulcluster-operator
@@ -128,12 +133,12 @@ jobs:
       id-token: write
       attestations: write
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with:
           name: dist
           path: target/dist
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest-build-provenance@96278af6caaf10aea03fd8d33a09a777ca52d62f # v3.2.0
         if: env.ATTEST == 'true'
         with:
           subject-path: target/dist/*

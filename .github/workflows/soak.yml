@@ -1,4 +1,4 @@
-# What `make test` does a few times, many times: simulated clusters, faults on real processes, old bugs put back.
+# What the tests do a few times, many times: simulated clusters, faults on real processes, old bugs put back.
 name: soak
 on:
   schedule:
