@@ -13,7 +13,7 @@ mod run;
 use clap::{Parser, Subcommand};
 
 pub use completion::completions;
-pub use kubectl::arguments;
+pub use kubectl::{ReplaceArgs, arguments, replace_server};
 
 /// The operator of consulcluster: bootstraps Consul-compatible clusters and keeps them healthy. Independent of HashiCorp.
 #[derive(Debug, Parser)]

@@ -43,8 +43,17 @@ pub(crate) const HIBERNATED: &str = "consulcluster.dev/hibernated-servers";
 pub(crate) const WOKEN: &str = "consulcluster.dev/woken-revision";
 /// Annotation of a ConsulCluster and of its server pods: they have the defaults of release 0.4.0.
 pub(crate) const DEFAULTS: &str = "consulcluster.dev/defaults";
-/// Annotation of the servers' StatefulSet: where `spec.extraArgs` is among the agent's arguments, as `START..END`.
-pub(crate) const EXTRA_ARGS: &str = "consulcluster.dev/extra-args";
+/// Annotation of the servers' StatefulSet: hashes of the pods and configurations whose check is over.
+pub(crate) const CHECKED: &str = "consulcluster.dev/checked";
+
+/// Annotation of a StatefulSet whose template has not been ready in any pod: the last revision that was.
+pub(crate) const TRIAL: &str = "consulcluster.dev/trial";
+
+/// Annotation of the servers' StatefulSet: the server that was last admitted to stop.
+pub(crate) const STOP_LOCK: &str = "consulcluster.dev/stop-lock";
+
+/// Annotation of a pod: hash of the live settings that it was told to load.
+pub(crate) const RELOAD: &str = "consulcluster.dev/reload";
 /// Annotation of an operator's Lease: the namespace that it watches. Empty for all.
 pub(crate) const WATCHED_NAMESPACE: &str = "consulcluster.dev/watched-namespace";
 /// Label of an operator's Lease.
@@ -127,7 +136,12 @@ pub(crate) fn dns(cluster: &str) -> String {
     format!("{cluster}-dns")
 }
 
-/// Name of the ConfigMap with the agents' configuration.
+/// Name of the ConfigMap with the configuration files of one revision.
+pub(crate) fn config_files(cluster: &str, hash: &str) -> String {
+    format!("{cluster}-config-{hash}")
+}
+
+/// Name of the ConfigMap with recovery orders, and the configuration of pods from before release 0.5.0.
 pub(crate) fn config(cluster: &str) -> String {
     format!("{cluster}-config")
 }

@@ -67,6 +67,27 @@ pub struct Observed {
     /// The other datacenters. Of no meaning without `spec.federation`.
     #[serde(default, skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,
+    /// Changes that no agent has tried yet.
+    #[serde(default, skip_serializing_if = "Rollout::is_tried")]
+    pub rollout: Rollout,
+}
+
+/// Changes that the platform keeps from all agents but a first one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Rollout {
+    /// Whether no server has been ready with the wanted revision. The one with the highest ordinal tries it.
+    pub untried_by_servers: bool,
+    /// The same for the clients.
+    pub untried_by_clients: bool,
+    /// Node names of the agents whose files have the wanted live settings. Absent if all have them.
+    pub reloadable: Option<Vec<String>>,
+}
+
+impl Rollout {
+    fn is_tried(&self) -> bool {
+        *self == Rollout::default()
+    }
 }
 
 /// Volumes that were copied or moved from another namespace or name.

@@ -22,6 +22,7 @@ mod options;
 mod plugin;
 mod restore_drill;
 mod rolling;
+mod rollout;
 #[path = "../processes/storage/s3.rs"]
 mod s3;
 mod second_bootstrap;

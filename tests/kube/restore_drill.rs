@@ -121,11 +121,18 @@ fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
     let secret = restored(&original, Resource::SECRETS, "c-security");
     let secrets = Resource::SECRETS.list(&bare.namespace);
     bare.kube.create(&secrets, &secret).expect("a Secret");
+    let files = original.kube.list(
+        Resource::CONFIG_MAPS,
+        &original.namespace,
+        "consulcluster.dev/role",
+    );
+    let files = files[0]["metadata"]["name"].as_str().expect("a name");
     for (kind, name) in [
         (Resource::SECRETS, "c-security"),
         (Resource::SECRETS, "c-server-secure"),
         (Resource::SERVICE_ACCOUNTS, "c"),
         (Resource::CONFIG_MAPS, "c-config"),
+        (Resource::CONFIG_MAPS, files),
         (Resource::STATEFUL_SETS, "c-server"),
     ] {
         let object = restored(&original, kind, name);

@@ -21,6 +21,7 @@ use kube::Config;
 use kube::config::KubeConfigOptions;
 
 use crate::driver::kube::client;
+pub use servers::{ReplaceArgs, replace_server};
 
 /// Name of the plugin, without the prefix `kubectl-`.
 pub(super) const PLUGIN: &str = "consulcluster";

@@ -220,6 +220,7 @@ fn carry_out<'a>(
     async move {
         if driver.may_change() {
             driver.store_rebuilt_secrets().await?;
+            Box::pin(driver.apply_revisions(observed)).await?;
             let support_state = driver.support_state(observed, step);
             let bootstrapped = support_state.bootstrapped;
             let problems = match worker.cache.support_problems(key, &support_state) {

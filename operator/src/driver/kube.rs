@@ -9,7 +9,6 @@ mod api_writes;
 mod apply;
 mod attempts;
 pub(crate) mod client;
-mod config_check;
 pub(crate) mod converge;
 mod data_copy;
 mod defaults;
@@ -31,11 +30,15 @@ mod read;
 mod recovery;
 mod reload;
 mod resize;
+mod revisions;
 mod safety_snapshot;
 mod security;
 mod services;
 pub(crate) mod steady_check;
+pub(crate) mod stop_lock;
 mod targets;
+mod templates;
+mod trial;
 mod unfinished;
 mod volumes;
 mod warnings;
@@ -51,15 +54,16 @@ use agents::{Agents, Target};
 pub(crate) use api_writes::{patch_params, post_params};
 pub use error::Error;
 pub(crate) use external_access::recorded_address;
-use objects::Kind;
+use objects::{Kind, PodRole};
 use observe::KubeObjects;
 use ownership::Ownership;
 pub(crate) use ownership::foreign_service;
-pub(crate) use pod_status::is_ready;
+pub(crate) use pod_status::{is_ready, running};
 pub(crate) use read::pod_refusal;
 pub(crate) use security::{SecurityOutcome, credentials_by_pod, read_cluster_secrets};
 use steady_check::{SteadyCheck, Versions};
 pub(crate) use targets::{find_server, is_running, is_serving, target};
+use trial::Trial;
 
 use super::Driver;
 use crate::backup::initial_restore;
@@ -100,10 +104,8 @@ pub struct Kube {
     shared: Arc<Shared>,
     namespace: String,
     name: String,
-    /// The resource with its defaults, and with the configuration that agents may have.
+    /// The resource with its defaults.
     cluster: ConsulCluster,
-    /// The resource with the configuration of its spec, if agents may not have that yet.
-    unchecked: Option<Box<ConsulCluster>>,
     desired: Desired,
     objects: KubeObjects,
     steady_check: Option<SteadyCheck>,
@@ -154,7 +156,6 @@ impl Kube {
             problems: None,
             workloads_applied: false,
             cluster,
-            unchecked: None,
             desired,
             objects: KubeObjects::default(),
             steady_check: None,
@@ -320,13 +321,13 @@ impl Kube {
         Api::namespaced(self.shared.client.clone(), &self.namespace)
     }
 
-    /// Agent image: from the spec once it is checked, else the one that is running, so that a new
+    /// Agent image: from the spec once it is checked, else the last one that was ready, so that a new
     /// operator restarts nothing, else the operator's default. Until the servers are back from a
     /// hibernation, nothing is started with it.
     fn image(&self) -> Result<String, Error> {
         let live = || {
             let set = self.objects.servers.as_ref()?;
-            pod_status::template_image(set).map(str::to_owned)
+            Trial::next(set).image
         };
         let wanted = self.cluster.spec.image.clone();
         let image = wanted
@@ -391,7 +392,7 @@ impl Kube {
 
     /// The desired state with the current addresses: the pod IP, or the DNS name of a pod that has
     /// none yet. Also the labels of server pods that differ from it in the agent's resources alone.
-    fn desired_state(&self) -> Result<(Desired, Vec<String>), Error> {
+    fn desired_state(&self) -> (Desired, Vec<String>) {
         let (server, client) = (names::server(&self.name), names::client(&self.name));
         let mut desired = Desired::new(&self.cluster, |mode, number| {
             let set = if mode == Mode::Server {
@@ -403,18 +404,29 @@ impl Kube {
             let address = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.clone());
             address.unwrap_or_else(|| format!("{set}-{number}.{server}.{}.svc", self.namespace))
         });
-        let live = self.objects.servers.as_ref();
-        let image = self.image()?;
-        let (servers, revision) = objects::servers(&self.cluster, &image, desired.servers, live);
-        desired.revision = revision;
-        let live = self.objects.clients.as_ref();
-        desired.client_revision = objects::client_set(&self.cluster, &image, live).1;
+        let is_held = self.objects.image_check.is_some();
+        let revision = |mode, role| {
+            let held = self
+                .objects
+                .set(mode)
+                .filter(|_| is_held)
+                .map(pod_status::set_revision);
+            let wanted = self.objects.wanted.iter().find(|one| one.role == role);
+            held.or(wanted.map(|one| one.revision.clone()))
+                .unwrap_or_default()
+        };
+        desired.revision = revision(Mode::Server, PodRole::Servers);
+        desired.client_revision = revision(Mode::Client, PodRole::Clients);
         desired.live_settings = Settings::of(&self.cluster).live_hash();
         desired.is_federated =
             crate::security::federation::is_active(&self.cluster, self.secrets.as_ref());
         let has_token = crate::security::stages(&self.cluster).acl > Stage::Disabled;
         desired.lacks_token = !has_token && AgentAcl::of(&self.cluster.spec).denies();
-        Ok((desired, objects::resizable(&servers)))
+        let servers = self.objects.wanted.first().filter(|_| !is_held);
+        (
+            desired,
+            servers.map(|one| one.resizable.clone()).unwrap_or_default(),
+        )
     }
 }
 
@@ -451,13 +463,16 @@ impl Driver for Kube {
             // No agent would accept a request.
             Some(_) => BTreeMap::new(),
         };
-        self.objects.image_check = Box::pin(self.observe_checks(&answers)).await?;
+        let foreign_volumes = self.observe_volumes(&answers).await?;
+        self.objects.wanted = self.wanted_revisions()?;
+        if foreign_volumes.is_none() {
+            self.objects.image_check = Box::pin(self.observe_checks(&answers)).await?;
+        }
         (self.objects.copy, self.objects.copied) = self.observe_copy().await?;
-        (self.desired, self.objects.resizable) = self.desired_state()?;
+        (self.desired, self.objects.resizable) = self.desired_state();
         let versions = self.watched_secrets.clone();
         let check = SteadyCheck::new(self.api(), versions, targets, &answers, self.agent_token());
         self.steady_check = Some(check);
-        let foreign_volumes = self.observe_volumes(&answers).await?;
         if foreign_volumes.is_some() {
             self.objects.client_agents = self.daemon_pods().await?;
         }
@@ -469,6 +484,9 @@ impl Driver for Kube {
                 .observed(&self.cluster, &self.desired, answers, now)
         };
         self.add_addresses(&mut observed);
+        observed.rollout = self.observe_rollout(&observed);
+        // The first clients have no former template to start with.
+        observed.clients_refused = observed.image_check.is_some() && self.objects.clients.is_none();
         observed.safety_snapshot = self.observe_safety_snapshot().await?;
         observed.federation = self.observe_federation(&observed).await;
         Ok(observed)

@@ -106,7 +106,12 @@ pub(super) fn roll(state: &ClusterState<'_>) -> Option<Step> {
         }
     }
     let slots = &state.desired.client_slots;
-    let outdated = slots.iter().find(|slot| outdated(state, slot))?;
+    let mut all = slots.iter().filter(|slot| outdated(state, slot));
+    let outdated = if state.observed.rollout.untried_by_clients {
+        all.next_back()?
+    } else {
+        all.next()?
+    };
     if state.observed.image_check.is_some() {
         return None;
     }

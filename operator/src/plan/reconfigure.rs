@@ -135,7 +135,7 @@ pub(super) fn resize(state: &ClusterState<'_>) -> Option<Step> {
 }
 
 /// Rolling update: followers from the highest ordinal down, the leader last, after a leadership
-/// transfer.
+/// transfer. An untried revision starts at the highest ordinal, even if that server leads.
 pub(super) fn roll(state: &ClusterState<'_>) -> Option<Step> {
     if state.observed.image_check.is_some() && !state.desired.hibernate {
         // Every server would have to restart a second time for the image. Before a hibernation they
@@ -143,12 +143,15 @@ pub(super) fn roll(state: &ClusterState<'_>) -> Option<Step> {
         return None;
     }
     let leader = state.leader?;
-    // A server that counts as down uses up the disruption budget, so it comes first, even if it leads.
-    let order = |slot: &&Slot| {
-        let running = state.server(slot).running();
-        let counts = running.is_none_or(|running| !running.unready);
-        (counts, *slot == leader.slot)
+    let is_untried = state.observed.rollout.untried_by_servers;
+    let is_unready = |slot: &Slot| {
+        state
+            .server(slot)
+            .running()
+            .is_some_and(|running| running.unready)
     };
+    // A server that counts as down uses up the disruption budget, so it comes first, even if it leads.
+    let order = |slot: &&Slot| (!is_unready(slot), *slot == leader.slot && !is_untried);
     let all = state.desired.wanted().iter().rev();
     let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order)?;
     if let Some(wait) = paused(state, PauseBefore::Updating) {
@@ -156,6 +159,15 @@ pub(super) fn roll(state: &ClusterState<'_>) -> Option<Step> {
     }
     if let Err(why) = may_stop(state, slot, StopMode::Stop).and_then(|()| settled(state, slot)) {
         return Some(Step::Wait(Waiting::Unsafe(why)));
+    }
+    let mut wanted = state.desired.wanted().iter();
+    if let Some(first) =
+        wanted.find(|slot| is_untried && !outdated(state, slot) && is_unready(slot))
+    {
+        return Some(Step::Wait(Waiting::NotReady {
+            server: first.name.clone(),
+            reason: "a container of its changed pod is not ready".to_owned(),
+        }));
     }
     if leader.slot == slot && state.voters() > 1 {
         return transfer_leadership(state, leader);

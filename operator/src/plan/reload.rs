@@ -38,7 +38,9 @@ fn is_behind(state: &ClusterState<'_>, agent: &Agent, slot: &Slot) -> bool {
     let answers = agent.answers.as_ref();
     let differs = answers.is_some_and(|a| a.live_settings != state.desired.live_settings);
     let runs = agent.running().is_some() && !state.stopping(agent, slot);
-    differs && runs && state.observed.hibernation.is_none()
+    let reloadable = state.observed.rollout.reloadable.as_ref();
+    let has_files = reloadable.is_none_or(|agents| agents.contains(&slot.name));
+    differs && runs && has_files && state.observed.hibernation.is_none()
 }
 
 #[cfg(test)]

@@ -190,7 +190,7 @@ impl World {
                 return (StatusCode::CREATED, body.to_string());
             }
             let items = match query.contains("FailedCreate") {
-                true => self.refusals(),
+                true => self.refusals(&query),
                 false => Vec::new(),
             };
             return ok(
@@ -287,7 +287,10 @@ impl World {
             }
             ("POST", Some(name), Some(&"eviction")) => self.evict(name, body),
             ("PUT", Some(name), Some(&"status")) => self.put_status(plural, name, body),
-            ("PATCH", Some(name), None) => self.patch(plural, name, body, apply),
+            ("PATCH", Some(_), Some(&"status")) if self.forbidden == "statefulsets/status" => {
+                refuse(StatusCode::FORBIDDEN, "Forbidden")
+            }
+            ("PATCH", Some(name), None | Some(&"status")) => self.patch(plural, name, body, apply),
             ("PATCH", Some(name), Some(&"resize")) => self.resize(name, body),
             ("DELETE", Some(name), None) => self.delete(plural, name, body),
             _ => refuse(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed"),
@@ -340,7 +343,7 @@ impl World {
             !apply || !controllers::has_flag(&body["spec"]["template"]),
             "the flag is applied"
         );
-        self.check_scaled(plural, body);
+        self.check_scaled(plural, name, body);
         self.version += 1;
         let version = self.version.to_string();
         let volumes_grow = self.volumes_grow;
@@ -368,6 +371,9 @@ impl World {
             // Keys that the only field manager no longer applies are removed.
             object["data"] = body["data"].clone();
         }
+        if apply && plural == "statefulsets" {
+            object["spec"]["template"]["spec"] = Value::Null;
+        }
         merge(object, body);
         if *object == before {
             return ok(&before);
@@ -394,11 +400,12 @@ impl World {
     }
 
     /// A server must not be a peer when its pod is removed by scaling.
-    fn check_scaled(&self, plural: &str, body: &Value) {
+    fn check_scaled(&self, plural: &str, name: &str, body: &Value) {
         let Some(replicas) = body["spec"]["replicas"].as_u64() else {
             return;
         };
-        if plural != "statefulsets" || body["metadata"]["name"] != "demo-server" {
+        // A hibernation stops all servers as voters.
+        if plural != "statefulsets" || name != "demo-server" || replicas == 0 {
             return;
         }
         let now = self
@@ -470,8 +477,8 @@ impl World {
         let Some(object) = self.get(plural, name).cloned() else {
             return refuse(StatusCode::NOT_FOUND, "NotFound");
         };
-        assert_ne!(
-            plural, "persistentvolumeclaims",
+        assert!(
+            plural != "persistentvolumeclaims" || self.plugin_runs,
             "the operator deletes no volumes"
         );
         if name == self.kept {
@@ -491,7 +498,13 @@ impl World {
             "pods" => {
                 let as_seen = !body["preconditions"]["resourceVersion"].is_null();
                 let uid = object["metadata"]["uid"].to_string();
-                self.terminate(name, as_seen && !self.expired.contains(&uid));
+                self.terminate(
+                    name,
+                    (as_seen || self.plugin_runs) && !self.expired.contains(&uid),
+                );
+            }
+            "persistentvolumeclaims" => {
+                self.edit(plural, name)["metadata"]["deletionTimestamp"] = json!(controllers::NOW);
             }
             "statefulsets" => {
                 assert_eq!(body["propagationPolicy"], "Foreground");

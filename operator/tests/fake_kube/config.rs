@@ -4,8 +4,8 @@
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
-use super::World;
 use super::api::{Answer, refuse};
+use super::{MISSING, World};
 
 /// A log level that agents refuse.
 pub(crate) const BAD_LEVEL: &str = "LOUD";
@@ -17,6 +17,16 @@ pub(crate) const TYPO: &str = "log_levle";
 pub(crate) const NEW_KEY: &str = "enable_future";
 pub(crate) const OLD_IMAGE: &str = "agent:1";
 
+/// A key that clients refuse.
+pub(crate) const SERVER_KEY: &str = "auto_encrypt";
+
+/// A `log_file` that passes a check, and keeps an agent from starting unless it has a volume there.
+pub(crate) const READ_ONLY: &str = "/logs/";
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
 /// Why the agent of a pod refuses its arguments or these files.
 fn refusal(pod: &Value, files: &Value) -> Option<String> {
     let (agent, config) = (&pod["spec"]["containers"][0], read(files, "agent.json"));
@@ -27,6 +37,10 @@ fn refusal(pod: &Value, files: &Value) -> Option<String> {
         format!("invalid config key {TYPO}")
     } else if !config[NEW_KEY].is_null() && agent["image"] == OLD_IMAGE {
         format!("invalid config key {NEW_KEY}")
+    } else if !config[SERVER_KEY].is_null() && !items(&agent["args"]).any(|arg| arg == "-server") {
+        format!("{SERVER_KEY} is only for servers")
+    } else if items(&agent["env"]).any(|one| one["valueFrom"]["secretKeyRef"]["name"] == MISSING) {
+        format!("secret {MISSING} not found")
     } else {
         return None;
     };
@@ -36,12 +50,21 @@ fn refusal(pod: &Value, files: &Value) -> Option<String> {
 impl World {
     /// Why the agent of this pod would not start now.
     pub(crate) fn start_refusal(&self, pod: &Value) -> Option<String> {
-        refusal(pod, &self.files_of(true))
+        let files = self.files_of(pod, true);
+        let has_volume = items(&pod["spec"]["containers"][0]["volumeMounts"])
+            .any(|mount| mount["mountPath"] == READ_ONLY);
+        if files["agent.json"].is_null() {
+            return Some("its ConfigMap is missing".to_owned());
+        }
+        if read(&files, "agent.json")["log_file"] == READ_ONLY && !has_volume {
+            return Some("read-only file system".to_owned());
+        }
+        refusal(pod, &files)
     }
 
     /// The result of `agent validate` in the pod of a check. None while the pod cannot mount its file.
     pub(super) fn validate(&self, pod: &Value) -> Option<Result<(), String>> {
-        let mut files = self.files_of(true);
+        let mut files = self.files_of(pod, true);
         if let Some(key) = pod["spec"]["volumes"][0]["configMap"]["items"][0]["key"].as_str() {
             files = json!({"agent.json": files.get(key)?});
         }
@@ -54,23 +77,46 @@ impl World {
     }
 
     /// The files of a pod. Those of a new one are current.
-    fn files_of(&self, is_new: bool) -> Value {
-        let old = self.history.front().filter(|_| !is_new);
-        let key = ("configmaps".to_owned(), "demo-config".to_owned());
-        let map = old.unwrap_or(&self.objects).get(&key);
-        map.map_or_else(|| json!({}), |map| map["data"].clone())
+    fn files_of(&self, pod: &Value, is_new: bool) -> Value {
+        let own = items(&pod["spec"]["volumes"]).find(|volume| volume["name"] == "consul-revision");
+        let name = own.map_or("demo-config", |volume| {
+            volume["configMap"]["name"].as_str().unwrap()
+        });
+        let key = ("configmaps".to_owned(), name.to_owned());
+        let old = self
+            .history
+            .front()
+            .filter(|_| !is_new)
+            .and_then(|old| old.get(&key));
+        let Some(map) = old.or(self.objects.get(&key)) else {
+            return json!({});
+        };
+        if own.is_none() {
+            return map["data"].clone();
+        }
+        let ordinal = pod["metadata"]["name"]
+            .as_str()
+            .unwrap()
+            .rsplit('-')
+            .next()
+            .unwrap();
+        let args = items(&pod["spec"]["containers"][0]["args"]);
+        let files =
+            args.filter_map(|arg| arg.as_str()?.strip_prefix("-config-file=/consul/revision/"));
+        let texts = files.map(|file| map["data"][file.replace("$(POD_NUMBER)", ordinal)].clone());
+        ["live.json", "agent.json"].into_iter().zip(texts).collect()
     }
 
     /// An agent starts with the files of its pod.
     pub(super) fn start_with_config(&mut self, pod: &str) {
         let uid = self.pod_uid(pod);
-        let files = self.files_of(!self.configs.contains_key(&uid));
+        let files = self.files_of(self.get("pods", pod).unwrap(), true);
         self.configs.insert(uid, files);
     }
 
     /// An agent reads its files again. Returns why it refuses them.
     pub(super) fn reload_config(&mut self, pod: &str) -> Option<Answer> {
-        let files = self.files_of(false);
+        let files = self.files_of(self.get("pods", pod).unwrap(), false);
         if read(&files, "agent.json")["log_level"] == BAD_LEVEL {
             let why = "/consul/config/agent.json:2:16: log_level: Invalid log level: LOUD";
             return Some(refuse(StatusCode::INTERNAL_SERVER_ERROR, why));
@@ -120,8 +166,45 @@ impl World {
             .shift_remove("resources");
     }
 
+    /// Makes all pods and templates those of release 0.4.0, which read one shared file.
+    pub(crate) fn forget_revisions(&mut self) {
+        self.objects
+            .retain(|(_, name), _| !name.starts_with("demo-config-"));
+        for ((plural, _), object) in &mut self.objects {
+            if let Some(notes) = object
+                .pointer_mut("/metadata/annotations")
+                .and_then(Value::as_object_mut)
+            {
+                notes.remove("consulcluster.dev/checked");
+            }
+            let pod = match plural.as_str() {
+                "pods" => &mut object["spec"],
+                "statefulsets" | "daemonsets" => &mut object["spec"]["template"]["spec"],
+                _ => continue,
+            };
+            pod["containers"][0]["volumeMounts"][1]["name"] = json!("config");
+            for list in [
+                "/volumes",
+                "/containers/0/volumeMounts",
+                "/containers/0/args",
+                "/containers/0/env",
+            ] {
+                let is_new = |item: &Value| {
+                    ["revision", "consul-orders", "POD_NAMESPACE"]
+                        .iter()
+                        .any(|word| item.to_string().contains(word))
+                };
+                pod.pointer_mut(list)
+                    .and_then(Value::as_array_mut)
+                    .unwrap()
+                    .retain(|item| !is_new(item));
+            }
+        }
+    }
+
     /// Agents that an operator of release 0.1.0 has configured do not know their live settings.
     pub(crate) fn forget_live_settings(&mut self) {
+        self.forget_revisions();
         let forget = |files: &mut Value| {
             let files = files.as_object_mut().unwrap();
             files.retain(|name, _| name == "agent.json");

@@ -123,35 +123,42 @@ impl World {
                     self.store("persistentvolumeclaims", &claim, object);
                 }
             }
-            if self.get("pods", &pod).is_none() && !self.refuses_pods_of(&set) {
-                let mut object = set["spec"]["template"].clone();
-                object["metadata"]["name"] = json!(pod);
-                self.store("pods", &pod, object);
+            if self.get("pods", &pod).is_none() {
+                let object = self.next_pod(&set, number);
+                assert!(
+                    !has_flag(&object) || has_flag(&set["spec"]["template"]),
+                    "the flag has returned"
+                );
+                if self.admission_refusal(&object).is_none() {
+                    self.store("pods", &pod, object);
+                }
             }
         }
-        let generation = set["metadata"]["generation"].clone();
-        self.edit("statefulsets", set_name)["status"] =
-            json!({"replicas": replicas, "observedGeneration": generation});
+        self.turn_revisions(&set, replicas);
     }
 
-    fn refuses_pods_of(&self, set: &Value) -> bool {
-        let context = &set["spec"]["template"]["spec"]["securityContext"];
-        self.is_openshift && !context["runAsUser"].is_null()
-    }
-
-    /// Events of the StatefulSet controller about pods that it cannot create, since a minute ago.
-    pub(super) fn refusals(&self) -> Vec<Value> {
+    /// Events about pods that the workload in the query cannot create, since a minute ago.
+    pub(super) fn refusals(&self, query: &str) -> Vec<Value> {
         let now = Timestamp::now();
-        let sets = self.list("statefulsets");
-        let event = |set: &Value| {
-            json!({
-                "metadata": {"name": "refusal", "namespace": PLACE.0}, "involvedObject": {"uid": set["metadata"]["uid"]},
-                "reason": "FailedCreate", "message": "unable to validate against any security context constraint: []",
-                "firstTimestamp": (now - SignedDuration::from_mins(1)).to_string(), "lastTimestamp": now.to_string(),
-            })
+        let event = |workload: &Value| {
+            let uid = workload["metadata"]["uid"]
+                .as_str()
+                .filter(|uid| query.contains(uid))?;
+            let message = self
+                .admission_refusal(&workload["spec"]["template"])
+                .or_else(|| self.admission_refusal(&self.next_pod(workload, 0)))?;
+            Some(json!({
+                "metadata": {"name": "refusal", "namespace": PLACE.0},
+                "involvedObject": {"uid": uid},
+                "reason": "FailedCreate",
+                "message": message,
+                "firstTimestamp": (now - SignedDuration::from_mins(1)).to_string(),
+                "lastTimestamp": now.to_string(),
+            }))
         };
-        sets.filter(|set| self.refuses_pods_of(set))
-            .map(event)
+        self.list("statefulsets")
+            .chain(self.list("jobs"))
+            .filter_map(event)
             .collect()
     }
 

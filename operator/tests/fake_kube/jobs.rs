@@ -78,6 +78,9 @@ impl World {
     fn make_pod(&mut self, job: &Value, pod_name: &str) {
         let job_name = name(job);
         let mut pod = job["spec"]["template"].clone();
+        if self.admission_refusal(&pod).is_some() {
+            return;
+        }
         pod["metadata"]["name"] = json!(pod_name);
         let uid = &job["metadata"]["uid"];
         pod["metadata"]["ownerReferences"] = json!([{"apiVersion": "batch/v1", "kind": "Job", "name": job_name, "uid": uid, "controller": true}]);

@@ -10,6 +10,7 @@ mod controllers;
 mod faults;
 mod jobs;
 mod resize;
+mod revisions;
 mod security;
 mod services;
 
@@ -32,10 +33,11 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::fake::{self, Fake};
-pub(crate) use config::{BAD_LEVEL, NEW_KEY, OLD_IMAGE, TYPO};
+pub(crate) use config::{BAD_LEVEL, NEW_KEY, OLD_IMAGE, READ_ONLY, SERVER_KEY, TYPO};
 use faults::Fate;
 pub(crate) use faults::{CUTS, Cut, STALE_TURNS_MAX};
 pub(crate) use resize::Resizing;
+pub(crate) use revisions::{Admission, MISSING};
 
 /// Namespace and name of the cluster.
 pub(crate) const PLACE: (&str, &str) = ("prod", "demo");
@@ -93,6 +95,11 @@ pub(crate) struct World {
     pub(crate) copied: usize,
     /// Whether pods must not choose their user, as on OpenShift.
     pub(crate) is_openshift: bool,
+    pub(crate) admission: Admission,
+    /// Whether a command of the plugin runs, which may delete a volume.
+    pub(crate) plugin_runs: bool,
+    /// Templates that the StatefulSets have had, by their hash.
+    revisions: BTreeMap<String, Value>,
     /// Whether the StorageClass has `allowVolumeExpansion`.
     pub(crate) volumes_grow: bool,
     /// What becomes of changed resources of a running pod.
@@ -170,6 +177,9 @@ impl FakeKube {
             copy_result: None,
             copied: 0,
             is_openshift: false,
+            admission: Admission::Accepts,
+            plugin_runs: false,
+            revisions: BTreeMap::new(),
             volumes_grow: true,
             resizing: Resizing::InPlace,
             forbidden: "",
@@ -216,8 +226,8 @@ impl FakeKube {
         )
     }
 
-    /// Starts an operator.
-    pub(crate) fn operator(&self) -> Worker {
+    /// A client of the API server.
+    pub(crate) fn client(&self) -> Client {
         let platform = self.clone();
         let service = tower::service_fn(move |request: Request<Body>| {
             let platform = platform.clone();
@@ -239,7 +249,11 @@ impl FakeKube {
                 Ok::<_, Infallible>(response.unwrap())
             }
         });
-        let client = Client::new(service, "default");
+        Client::new(service, "default")
+    }
+
+    /// Starts an operator.
+    pub(crate) fn operator(&self) -> Worker {
         let options = Options {
             namespace: None,
             image: Some("agent:1".into()),
@@ -248,7 +262,7 @@ impl FakeKube {
             leads: Arc::new(|| true),
             catalog_sync: Default::default(),
         };
-        Worker::new(client, options, Arc::new(Metrics::default()))
+        Worker::new(self.client(), options, Arc::new(Metrics::default()))
     }
 
     /// One reconciliation and one turn of everything else. None if the operator failed or ended.

@@ -57,7 +57,7 @@ async fn a_mistake_reaches_no_server_and_all_of_them_can_restart() {
     }
 }
 
-/// In an upgrade the image has to come first, and in a downgrade the configuration.
+/// Image and configuration change together.
 #[tokio::test]
 async fn no_server_has_a_key_that_its_image_does_not_know() {
     let platform = settled(three()).await;

@@ -63,7 +63,7 @@ pub(crate) async fn rounds(platform: &FakeKube, count: usize) -> Option<Step> {
 }
 
 #[tokio::test]
-async fn one_check_comes_before_all_servers_and_clients() {
+async fn a_check_of_each_role_comes_before_all_servers_and_clients() {
     let platform = settled(json!({"servers": 3, "clients": 1})).await;
     platform.world().change("image", json!("agent:2"));
     // The first turn creates the pod of the check, and the second one ends it.
@@ -77,12 +77,12 @@ async fn one_check_comes_before_all_servers_and_clients() {
     settle(&platform).await;
     ended(&platform, 3, "upgraded");
     assert!(all_have(&platform, "agent:2"));
-    assert_eq!((checks(&platform), jobs(&platform)), (1, 0));
+    assert_eq!((checks(&platform), jobs(&platform)), (2, 0));
     // Other changes need none.
     let metadata = json!({"labels": {"team": "a"}});
     platform.world().change("podMetadata", metadata);
     settle(&platform).await;
-    assert_eq!(checks(&platform), 1);
+    assert_eq!(checks(&platform), 2);
 }
 
 #[tokio::test]
@@ -101,7 +101,7 @@ async fn no_server_changes_to_a_refused_image_and_everything_else_goes_on() {
     let expected = "True ImageRefused: the servers keep agent:1 and are not updated to bad: ErrImagePull: not found";
     assert!(said.starts_with(expected), "{said}");
     assert!(platform.world().condition("Available").starts_with("True"));
-    assert_eq!(checks(&platform), 2, "of the configuration and the image");
+    assert_eq!(checks(&platform), 1, "of the configuration with the image");
     // A server that dies comes back with the old image, and others are added.
     platform.world().terminate("demo-server-1", false);
     platform.world().change("servers", json!(5));

@@ -25,6 +25,8 @@ mod ready;
 mod recovery;
 mod reload;
 mod resize;
+mod rollout;
+mod rollout_simulation;
 mod safety_snapshot;
 mod scaling;
 mod security;

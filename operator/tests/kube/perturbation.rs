@@ -95,7 +95,9 @@ fn end_state(platform: &FakeKube) -> Value {
             _ => {}
         }
     }
-    const OTHER_EVERY_TIME: [&str; 13] = [
+    const OTHER_EVERY_TIME: [&str; 15] = [
+        "currentRevision",
+        "consulcluster.dev/stop-lock",
         "managedFields",
         "certificatesEnd",
         "uid",

@@ -8,7 +8,7 @@ use super::load::{acknowledgement, write};
 use super::test_env::is_ready;
 use super::watch::Event;
 use super::{Kube, wait_for};
-use crate::{Connection, DEADLINE};
+use crate::Connection;
 
 /// How much later than a change of a pod its watch event may arrive.
 const WATCH_DELAY: Duration = Duration::from_secs(5);
@@ -17,6 +17,9 @@ const WATCH_DELAY: Duration = Duration::from_secs(5);
 /// limit longer than the replacement of two servers, all writers could wait at once, and the test would see a gap although
 /// writes are accepted.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Further time in which the response to such a write still counts. Agents wait 7 s for a leader.
+const LATE_RESPONSE_MAX: Duration = Duration::from_secs(10);
 
 /// Pause between two writes of one writer.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -34,15 +37,19 @@ pub struct Attempt {
     pub ended: Instant,
     /// The error, or the answer if it was not `true`; `None` if the write was acknowledged.
     pub failure: Option<String>,
-    /// The connection of a write that has timed out.
-    waiting: Mutex<Option<Connection>>,
+    /// The wait for the response to a write that has timed out.
+    waiting: Mutex<Option<JoinHandle<Option<String>>>>,
+}
+
+fn await_late_failure(mut connection: Connection) -> JoinHandle<Option<String>> {
+    std::thread::spawn(move || acknowledgement(connection.late_reply(LATE_RESPONSE_MAX)).err())
 }
 
 impl Attempt {
     /// Why the write has failed. Waits for the response to one that has timed out, which may only be slow.
     fn final_failure(&self) -> Option<String> {
         match self.waiting.lock().expect("no panic").take() {
-            Some(mut connection) => acknowledgement(connection.late_reply(DEADLINE)).err(),
+            Some(wait) => wait.join().expect("no panic"),
             None => self.failure.clone(),
         }
     }
@@ -108,7 +115,7 @@ impl Writers {
                         begun,
                         ended: Instant::now(),
                         failure,
-                        waiting: Mutex::new(waiting.flatten()),
+                        waiting: Mutex::new(waiting.flatten().map(await_late_failure)),
                     });
                     std::thread::sleep(PAUSE);
                 }
@@ -198,8 +205,6 @@ pub fn longest_gap(attempts: &[Attempt]) -> Duration {
 }
 
 /// Failed writes to servers that were available all the time, with their errors. `outages` is the result of [`outages`].
-///
-/// One write may have an unknown outcome: a starved follower can send it to a leader that has handed over and is exiting.
 pub fn unexpected_failures<'a>(
     attempts: &'a [Attempt],
     outages: &BTreeMap<usize, Vec<(Instant, Instant)>>,
@@ -210,15 +215,11 @@ pub fn unexpected_failures<'a>(
             attempt.ended + WATCH_DELAY >= *from && attempt.begun <= *to + WATCH_DELAY
         })
     };
-    let mut failed: Vec<_> = attempts
+    attempts
         .iter()
         .filter(|attempt| !excused(attempt))
         .filter_map(|attempt| Some((attempt, attempt.final_failure()?)))
-        .collect();
-    if matches!(&failed[..], [(_, why)] if why.contains("the outcome of the request is unknown")) {
-        failed.clear();
-    }
-    failed
+        .collect()
 }
 
 /// For each server ordinal, the times during which its pod was not ready, from the events of a watch of the pods.
@@ -268,7 +269,7 @@ mod tests {
             begun: Instant::now(),
             ended: Instant::now(),
             failure: Some(failure.why),
-            waiting: Mutex::new(failure.waiting),
+            waiting: Mutex::new(failure.waiting.map(await_late_failure)),
         }
     }
 

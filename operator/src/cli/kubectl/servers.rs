@@ -4,16 +4,21 @@
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args as ClapArgs;
 use http::Method;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
+use tokio::time::{Instant, timeout_at};
 
 use super::access;
 use super::read::KubeContext;
 use crate::crd::ConsulCluster;
 use crate::driver::kube::agents::{Agents, Reach, Target, transfer_path};
+use crate::driver::kube::stop_lock::{self, Holder};
+use crate::driver::kube::{Error, running};
 use crate::names;
-use crate::observe::{Agent, Observed, Process, Running};
+use crate::observe::{Agent, Observed, Process};
 use crate::plan::safety::{StopMode, may_stop};
 use crate::plan::{ClusterState, Desired, Slot};
 
@@ -29,15 +34,15 @@ pub(super) struct TransferArgs {
 
 /// Arguments of `replace`.
 #[derive(Debug, ClapArgs)]
-pub(super) struct ReplaceArgs {
+pub struct ReplaceArgs {
     /// Name of the ConsulCluster; optional if the namespace has only one
-    cluster: Option<String>,
+    pub cluster: Option<String>,
     /// The server, by pod name or ordinal
     #[arg(long)]
-    server: String,
+    pub server: String,
     /// Also delete its volume, so that it starts empty, on any node, and gets all data from the leader
     #[arg(long)]
-    delete_volume: bool,
+    pub delete_volume: bool,
 }
 
 /// The servers of a cluster, and what they answer now.
@@ -55,14 +60,40 @@ pub(super) async fn transfer_leader(
     context: &KubeContext,
     args: &TransferArgs,
 ) -> anyhow::Result<()> {
-    let servers = Servers::ask(context, args.cluster.as_deref()).await?;
+    let servers = Servers::ask(context, context.cluster(args.cluster.as_deref()).await?).await?;
     let to = args.to.as_deref().map(|to| servers.find(to)).transpose()?;
-    servers.transfer(to.map(|(_, slot)| slot)).await
+    crate::cli::print(&servers.transfer(to.map(|(_, slot)| slot)).await?)
 }
 
 /// Runs `replace`.
 pub(super) async fn replace(context: &KubeContext, args: &ReplaceArgs) -> anyhow::Result<()> {
-    let servers = Servers::ask(context, args.cluster.as_deref()).await?;
+    crate::cli::print(&replace_server(context.client.clone(), &context.namespace, args).await?)
+}
+
+/// Replaces one server, and returns the text for the user.
+///
+/// # Errors
+/// The cluster cannot spare the server now, or a request failed.
+pub async fn replace_server(
+    client: kube::Client,
+    namespace: &str,
+    args: &ReplaceArgs,
+) -> anyhow::Result<String> {
+    let context = &KubeContext {
+        client,
+        namespace: namespace.to_owned(),
+        name: None,
+    };
+    let cluster = context.cluster(args.cluster.as_deref()).await?;
+    let (sets, set) = (
+        context.api::<StatefulSet>(),
+        names::server(&cluster.name_any()),
+    );
+    let set = sets
+        .get(&set)
+        .await
+        .with_context(|| format!("cannot read StatefulSet {set}"))?;
+    let servers = Servers::ask(context, cluster).await?;
     let (own, state) = (servers.cluster.name_any(), servers.state());
     let (number, slot) = servers.find(&args.server)?;
     let name = names::server_pod(&own, number);
@@ -72,30 +103,65 @@ pub(super) async fn replace(context: &KubeContext, args: &ReplaceArgs) -> anyhow
     })?;
     let loses_data = args.delete_volume || servers.cluster.spec.ephemeral;
     check_replaceable(&state, slot, loses_data)?;
+    let claim = if args.delete_volume {
+        Some(servers.spare_claim(context, number).await?)
+    } else {
+        None
+    };
+
+    let locked = match stop_lock::acquire(&sets, &set, &servers.pods, pod, Holder::Plugin).await {
+        Err(Error::Changed(why)) => {
+            bail!("{name} is not replaced, because {why}: try again when the cluster is Ready")
+        }
+        other => other.context("cannot record the replacement on the StatefulSet")?,
+    };
+    let deadline = Instant::now() + stop_lock::HOLD_TIME_MAX;
+    let mut text = String::new();
     if state.leader.is_some_and(|leader| leader.slot == slot) && state.voters() > 1 {
-        servers.transfer(None).await?;
+        let transferred = servers.transfer(None).await;
+        if transferred.is_err()
+            && let Err(error) = stop_lock::release(&sets, &locked).await
+        {
+            tracing::debug!(%error, "the lock is left to expire");
+        }
+        text = transferred?;
     }
-    if args.delete_volume {
-        // Kubernetes keeps the claim until its pod is gone.
-        let claim = names::claim(&own, number);
-        let claims = context.api::<PersistentVolumeClaim>();
-        let deleted = claims.delete(&claim, &DeleteParams::default()).await;
-        deleted.with_context(|| format!("cannot delete PersistentVolumeClaim {claim}"))?;
-    }
-    let params = DeleteParams::default().preconditions(Preconditions {
-        uid: pod.uid(),
-        resource_version: None,
-    });
-    let deleted = context.api::<Pod>().delete(&name, &params).await;
-    deleted.with_context(|| format!("cannot delete pod {name}"))?;
+    let deleted = timeout_at(deadline, delete(context, pod, claim.as_ref())).await;
+    deleted.with_context(|| {
+        format!("{name} may not have been deleted: see kubectl consulcluster status {own}")
+    })??;
     let volume = if args.delete_volume {
         "an empty"
     } else {
         "its"
     };
-    crate::cli::print(&format!(
-        "{name} restarts with {volume} volume; follow with `kubectl consulcluster status {own} --watch`\n"
+    Ok(format!(
+        "{text}{name} restarts with {volume} volume; follow with `kubectl consulcluster status {own} --watch`\n"
     ))
+}
+
+/// Deletes the claim first, which Kubernetes keeps until its pod is gone.
+async fn delete(
+    context: &KubeContext,
+    pod: &Pod,
+    claim: Option<&PersistentVolumeClaim>,
+) -> anyhow::Result<()> {
+    let only = |uid| {
+        DeleteParams::default().preconditions(Preconditions {
+            uid,
+            resource_version: None,
+        })
+    };
+    if let Some(claim) = claim {
+        let (claims, name) = (context.api::<PersistentVolumeClaim>(), claim.name_any());
+        let deleted = claims.delete(&name, &only(claim.uid())).await;
+        deleted.with_context(|| format!("cannot delete PersistentVolumeClaim {name}"))?;
+    }
+    let name = pod.name_any();
+    let deleted = context.api::<Pod>().delete(&name, &only(pod.uid())).await;
+    deleted
+        .map(drop)
+        .with_context(|| format!("cannot delete pod {name}"))
 }
 
 /// The operator's own rule for stopping a server, and that other servers have the data.
@@ -121,8 +187,7 @@ fn check_replaceable(
 }
 
 impl Servers {
-    async fn ask(context: &KubeContext, name: Option<&str>) -> anyhow::Result<Self> {
-        let cluster = context.cluster(name).await?;
+    async fn ask(context: &KubeContext, cluster: ConsulCluster) -> anyhow::Result<Self> {
         let own = cluster.name_any();
         let pods = context.servers(&own).await?;
         let secrets = access::secrets(context, &cluster).await?;
@@ -147,13 +212,8 @@ impl Servers {
         for (number, slot) in desired.server_slots.iter().enumerate() {
             let name = names::server_pod(&own, number);
             if let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) {
-                let process = Process::Running(Running {
-                    bootstrap: !pod.labels().contains_key(names::SERVES),
-                    stopping: pod.metadata.deletion_timestamp.is_some(),
-                    ..Running::default()
-                });
                 let agent = Agent {
-                    process,
+                    process: Process::Running(running(pod, Timestamp::now())),
                     answers: answers.remove(&slot.name),
                     ..Agent::default()
                 };
@@ -172,6 +232,31 @@ impl Servers {
 
     fn state(&self) -> ClusterState<'_> {
         ClusterState::new(&self.desired, &self.observed)
+    }
+
+    /// The claim of a server, unless an interrupted command has already deleted that of another one.
+    async fn spare_claim(
+        &self,
+        context: &KubeContext,
+        number: usize,
+    ) -> anyhow::Result<PersistentVolumeClaim> {
+        let (claims, own) = (
+            context.api::<PersistentVolumeClaim>(),
+            self.cluster.name_any(),
+        );
+        for other in (0..self.desired.servers).filter(|other| *other != number) {
+            let claim = claims.get_opt(&names::claim(&own, other)).await?;
+            if claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some()) {
+                bail!(
+                    "the volume of server {other} is being deleted: first run kubectl consulcluster replace {own} --server {other}"
+                );
+            }
+        }
+        let name = names::claim(&own, number);
+        claims
+            .get(&name)
+            .await
+            .with_context(|| format!("cannot delete PersistentVolumeClaim {name}"))
     }
 
     /// A server by ordinal, pod name or node name.
@@ -193,7 +278,7 @@ impl Servers {
         })
     }
 
-    async fn transfer(&self, to: Option<&Slot>) -> anyhow::Result<()> {
+    async fn transfer(&self, to: Option<&Slot>) -> anyhow::Result<String> {
         let state = self.state();
         let leader = state
             .leader
@@ -227,6 +312,6 @@ impl Servers {
             let target = target.context("the leader has no pod")?;
             self.agents.tell(target, Method::PUT, &path).await?;
         }
-        crate::cli::print(&format!("{} is the leader\n", to.name))
+        Ok(format!("{} is the leader\n", to.name))
     }
 }

@@ -32,6 +32,42 @@ pub(crate) fn patch_params() -> PatchParams {
     }
 }
 
+/// Attempts at a patch while the status of its object keeps changing, as it does when a pod stops.
+const PATCH_ATTEMPTS: usize = 5;
+
+/// Merge patch of a StatefulSet, unless its spec or annotations have changed since it was read.
+pub(super) fn patch_despite_status<'a>(
+    api: &'a Api<StatefulSet>,
+    seen: &'a StatefulSet,
+    manager: &'a str,
+    mut patch: Value,
+) -> BoxFuture<'a, Result<StatefulSet, Error>> {
+    async move {
+        let seen = &seen.metadata;
+        let name = seen.name.as_deref().unwrap_or_default();
+        let params = PatchParams {
+            field_manager: Some(manager.to_owned()),
+            ..PatchParams::default()
+        };
+        patch["metadata"]["uid"] = json!(seen.uid);
+        patch["metadata"]["resourceVersion"] = json!(seen.resource_version);
+        for _ in 0..PATCH_ATTEMPTS {
+            match api.patch(name, &params, &Patch::Merge(&patch)).await {
+                Err(kube::Error::Api(status)) if status.code == 409 => {}
+                other => return Ok(other?),
+            }
+            let now = api.get_metadata(name).await?.metadata;
+            if now.generation != seen.generation || now.annotations != seen.annotations {
+                break;
+            }
+            patch["metadata"]["resourceVersion"] = json!(now.resource_version);
+        }
+        let text = format!("StatefulSet {name} was changed at the same time");
+        Err(Error::Changed(text))
+    }
+    .boxed()
+}
+
 impl Kube {
     /// Fails if another operator may be the leader.
     pub(super) fn check_leadership(&self) -> Result<(), Error> {

@@ -9,10 +9,11 @@ use uuid::Uuid;
 
 use super::agents::{EXPIRED, Target, transfer_path};
 use super::objects::{self, Kind, replica_count};
+use super::stop_lock::{self, Holder};
 use super::{Error, Kube, names, observe, ownership, pod_status};
 use crate::crd::{BootstrapRecord, Phase};
 use crate::observe::BootstrapState;
-use crate::plan::{Launch, Step};
+use crate::plan::{Launch, Mode, Step};
 use crate::problem::Problem;
 
 fn changed<T>(text: impl Into<String>) -> Result<T, Error> {
@@ -41,11 +42,10 @@ impl Kube {
             Step::RestartFirstWithoutBootstrap { server, leave } => {
                 self.restart_first(server, *leave).await
             }
-            Step::CheckImage { image } => self.start_image_check(image).await,
-            Step::CheckConfig { image } => self.start_config_check(image).await,
+            Step::CheckImage { .. } | Step::CheckConfig { .. } => self.start_check().await,
             Step::StartCopy { from: _ } => self.start_copy().await,
             Step::TakeSnapshot { name } => self.take_safety_snapshot(name).await,
-            Step::ReplaceServer { server } => self.replace(server).await,
+            Step::ReplaceServer { server } => Box::pin(self.replace(server)).await,
             Step::StopUnformed { server: _ } => self.stop_unformed().await,
             Step::RepairSecondBootstrap { server, cluster } => {
                 self.set_aside(server, *cluster).await
@@ -258,10 +258,7 @@ impl Kube {
         if let (Some(set), Some(hibernation)) = (live, self.objects.hibernation()) {
             return self.wake(set, hibernation, replicas).await;
         }
-        let image = self.image()?;
-        let (set, _) = objects::servers(&self.cluster, &image, replicas, live);
-        self.apply_workload(&set, live.map(|live| &live.metadata))
-            .await
+        self.scale(Mode::Server, replicas).await
     }
 
     /// Checks that the StatefulSet controller has processed the latest template, so that a new pod
@@ -270,8 +267,7 @@ impl Kube {
         // Read again: this reconciliation may have changed the template.
         let name = set.metadata.name.as_deref().unwrap_or_default();
         let set = self.api::<StatefulSet>().get(name).await?;
-        let status = set.status.as_ref();
-        if status.and_then(|status| status.observed_generation) >= set.metadata.generation {
+        if pod_status::is_processed(&set) {
             return Ok(());
         }
         changed("the StatefulSet controller has not processed the latest template yet")
@@ -290,7 +286,7 @@ impl Kube {
             .is_some_and(pod_status::has_bootstrap_template);
         let own = self.number(server)?;
         if flagged || (leave && !self.is_budget_spent(own)) {
-            return self.replace(server).await;
+            return Box::pin(self.replace(server)).await;
         }
         self.recreate_pod(own).await
     }
@@ -301,6 +297,35 @@ impl Kube {
         let pods = self.objects.server_pods(&self.name);
         let others: Vec<_> = pods.filter(|(number, _)| *number != own).collect();
         others.len() == 1 || others.iter().any(|(_, pod)| !pod_status::is_ready(pod))
+    }
+
+    /// Checks that the template has the wanted revision, which may wait for the start of its trial.
+    fn check_template_written(&self, mode: Mode) -> Result<(), Error> {
+        let revision = self.objects.set(mode).map(pod_status::set_revision);
+        if revision.as_deref() == Some(self.wanted_revision(mode))
+            || self.objects.hibernation().is_some()
+        {
+            return Ok(());
+        }
+        changed("the StatefulSet does not have the latest template yet")
+    }
+
+    /// Takes the lock for stopping this server. The plugin stops none while one runs with `-bootstrap`.
+    async fn lock_stop(&mut self, number: usize) -> Result<(), Error> {
+        let pod = self
+            .pod(number)
+            .filter(stays)
+            .filter(|pod| !pod_status::has_bootstrap_flag(pod.spec.as_ref()));
+        let Some((set, pod)) = self.objects.servers.as_ref().zip(pod) else {
+            return Ok(());
+        };
+        self.check_leadership()?;
+        let locked =
+            stop_lock::acquire(&self.api(), set, &self.objects.pods, pod, Holder::Operator).await;
+        let locked = locked
+            .map_err(|error| self.about(Kind::StatefulSet, &names::server(&self.name), error))?;
+        self.objects.store_set(Mode::Server, locked);
+        Ok(())
     }
 
     /// Replaces the pod with one of the latest template.
@@ -314,10 +339,15 @@ impl Kube {
             // yet.
             return self.apply_servers(replica_count(set)).await;
         }
+        self.check_template_written(Mode::Server)?;
         self.check_template_processed(set).await?;
-        let Some(pod) = self.pod(number).filter(stays) else {
-            return Ok(());
+        let Some(pod) = self.pod(number).cloned() else {
+            return self.give_turn(Mode::Server, number).await;
         };
+        let pod = &pod;
+        if !stays(&pod) {
+            return Ok(());
+        }
         let has_expired = self
             .objects
             .silences
@@ -327,7 +357,23 @@ impl Kube {
         let is_unreachable = has_expired || self.objects.balancers.has_lost(number, pod);
         // The disruption budget does not allow the eviction of a pod that is not ready.
         let down = pod_status::agent_address(pod).is_none() || !pod_status::is_ready(pod);
-        self.remove_pod(pod, down || is_unreachable).await
+        let keeps_address = objects::advertising(pod.spec.as_ref())
+            == objects::advertising(pod_status::template_pod(set));
+        // A new pod of the same revision loses the flag, and gets the current certificate and address.
+        let needs_restart_only =
+            (is_unreachable && keeps_address) || pod_status::has_bootstrap_flag(pod.spec.as_ref());
+        self.lock_stop(number).await?;
+        if needs_restart_only {
+            self.remove_pod(pod, down || is_unreachable).await
+        } else if down || is_unreachable {
+            // The gate first, because such a pod may be gone at once.
+            self.give_turn(Mode::Server, number).await?;
+            self.remove_pod(pod, true).await
+        } else {
+            // The eviction first, because the StatefulSet controller would ignore the budget.
+            self.remove_pod(pod, false).await?;
+            self.give_turn(Mode::Server, number).await
+        }
     }
 
     /// Deletes the StatefulSet and its pods, because no cluster was formed. Volumes remain.
@@ -373,7 +419,7 @@ impl Kube {
 
     /// Asks the agent to move the folder aside at its next start, because only the agent can access
     /// its disk.
-    async fn set_aside(&self, server: &str, cluster: Uuid) -> Result<(), Error> {
+    async fn set_aside(&mut self, server: &str, cluster: Uuid) -> Result<(), Error> {
         let number = self.number(server)?;
         let mut config = self.config().await?;
         config.value["data"][names::SET_ASIDE] = json!(cluster.to_string());
@@ -383,7 +429,7 @@ impl Kube {
 
     /// Deletes the pod of a server that no disruption budget needs to protect: no quorum depends on
     /// it, or it is the whole quorum.
-    pub(super) async fn recreate_pod(&self, number: usize) -> Result<(), Error> {
+    pub(super) async fn recreate_pod(&mut self, number: usize) -> Result<(), Error> {
         let Some(set) = self
             .objects
             .servers
@@ -393,6 +439,7 @@ impl Kube {
             return changed("there is no StatefulSet without -bootstrap");
         };
         self.check_template_processed(set).await?;
+        self.lock_stop(number).await?;
         match self.pod(number).filter(stays) {
             Some(pod) => {
                 self.delete(
@@ -417,35 +464,28 @@ impl Kube {
                 "{server} does not have the highest ordinal of {replicas} servers"
             ));
         }
+        self.lock_stop(number).await?;
         if let Ok(target) = self.target(server) {
             self.check_leadership()?;
             self.shared
                 .agents
                 .tell(&target, Method::PUT, "/v1/agent/leave?linger")
                 .await?;
-            // The leave has changed the status of the StatefulSet, which is no reason for a conflict.
-            let now = self
-                .api::<StatefulSet>()
-                .get(&names::server(&self.name))
-                .await?;
-            let spec_of = |set: &StatefulSet| (set.metadata.uid.clone(), set.metadata.generation);
-            if self.objects.servers.as_ref().map(spec_of) == Some(spec_of(&now)) {
-                self.objects.servers = Some(now);
-            }
         }
         self.apply_servers(number).await
     }
 
     async fn start_clients(&self) -> Result<(), Error> {
-        let live = self.objects.clients.as_ref();
-        let (set, _) = objects::client_set(&self.cluster, &self.image()?, live);
-        self.apply_workload(&set, live.map(|live| &live.metadata))
-            .await
+        self.scale(
+            Mode::Client,
+            usize::try_from(self.cluster.spec.clients).unwrap_or(0),
+        )
+        .await
     }
 
     /// Surplus clients are removed by the number of replicas, others are restarted from the latest
     /// template.
-    async fn stop_client(&self, client: &str) -> Result<(), Error> {
+    async fn stop_client(&mut self, client: &str) -> Result<(), Error> {
         let Some(set) = &self.objects.clients else {
             return Ok(());
         };
@@ -453,7 +493,16 @@ impl Kube {
         let Some(number) = wanted.iter().position(|slot| slot.name == client) else {
             return self.start_clients().await;
         };
+        self.check_template_written(Mode::Client)?;
         self.check_template_processed(set).await?;
+        if self
+            .objects
+            .silences
+            .get(client)
+            .is_none_or(|why| why != EXPIRED)
+        {
+            self.give_turn(Mode::Client, number).await?;
+        }
         let pod = self.objects.pod(&names::client(&self.name), number);
         match pod.filter(stays) {
             Some(pod) => self.remove_pod(pod, true).await,

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
+use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{ListParams, PropagationPolicy, TypeMeta};
 use serde::Deserialize as _;
@@ -19,8 +19,8 @@ use super::volumes::{self, RefusedGrowth, VolumeSizes};
 use super::{Error, Kube, names, ownership, pod_status};
 use crate::backup::once;
 use crate::observe::{Agent, BootstrapState, Observed};
-use crate::plan::{ClusterState, Step};
-use crate::problem::Problem;
+use crate::plan::{ClusterState, Mode, Step};
+use crate::problem::{Blocks, Problem};
 use crate::security;
 
 /// Inputs of the supporting objects. While they do not change and no watch reports a change, the
@@ -37,7 +37,7 @@ pub struct SupportState {
     /// Whether every wanted server is a caught-up voter and all others respond, so that recovery orders are no
     /// longer needed.
     whole: bool,
-    /// Whether the agents of the DaemonSet may have another image: all servers have it, or there is
+    /// Whether the agents of the DaemonSet may have a change: all servers have it, or there is
     /// no DaemonSet.
     daemon_follows: bool,
     /// Sizes of the volumes, which the spec may ask to grow.
@@ -47,6 +47,8 @@ pub struct SupportState {
     balancers: Balancers,
     /// Whether a changed configuration is held back.
     has_unchecked: bool,
+    /// Whether the configuration in the shared ConfigMap has to stay.
+    keeps_config: bool,
 }
 
 /// An existing supporting object.
@@ -86,18 +88,22 @@ impl Kube {
             recorded: matches!(observed.bootstrap, BootstrapState::Done(_)),
             secrets: self.watched_secrets.clone(),
             whole,
-            daemon_follows: !self.cluster.spec.client_daemon_set || self.servers_are_updated(),
+            daemon_follows: !self.cluster.spec.client_daemon_set
+                || self.servers_are_updated(observed),
             volumes: self.objects.volume_sizes(&self.name),
             hibernated: observed.hibernation.is_some(),
             balancers: self.objects.balancers.clone(),
-            has_unchecked: self.unchecked.is_some(),
+            has_unchecked: observed.image_check.is_some(),
+            keeps_config: self.keeps_shared_config(),
         }
     }
 
     /// Whether all servers run what the spec asks for.
-    fn servers_are_updated(&self) -> bool {
-        let mut servers = self.objects.server_pods(&self.name);
-        servers.all(|(_, pod)| pod_status::revision(&pod.metadata) == self.desired.revision)
+    fn servers_are_updated(&self, observed: &Observed) -> bool {
+        let mut servers = observed.servers.values().filter_map(Agent::running);
+        observed.image_check.is_none()
+            && !observed.rollout.untried_by_servers
+            && servers.all(|pod| !pod.is_outdated(&self.desired.revision))
     }
 
     /// Whether there are two servers, or will be after this step. The disruption budget counts
@@ -130,11 +136,8 @@ impl Kube {
         let mut all = objects::base(&self.cluster, wanted.evictable);
         all.extend(wanted.balancers.objects(&self.cluster));
         for mut object in all {
-            self.add_unchecked(&mut object);
             let found = find(object.kind, object.name());
-            if let (Some(found), true) = (found, wanted.hibernated) {
-                objects::keep_config(&mut object, &found.value);
-            }
+            self.complete_shared_config(&mut object, found.map(|found| &found.value));
             if let (Some(found), false) = (found, wanted.whole) {
                 // Nothing would write these again.
                 for key in [names::CLONE, names::MOVED] {
@@ -156,18 +159,16 @@ impl Kube {
         let hibernates = wanted.hibernated || self.cluster.spec.hibernate;
         let wants_daemon =
             wanted.bootstrapped && self.cluster.spec.client_daemon_set && !hibernates;
-        if wants_daemon && !attempts.problems().iter().any(|p| p.blocks.clients()) {
+        let mut known = attempts.problems().iter().chain(self.problems());
+        if wants_daemon && !known.any(|p| p.blocks.clients()) {
             let set = live.get(&Kind::DaemonSet).and_then(|all| all.as_ref().ok());
             let set = set.and_then(|all| all.get(&names::client_agent(&self.name)));
             let set = set.and_then(|set| DaemonSet::deserialize(&set.value).ok());
-            let spec = set.as_ref().and_then(|set| set.spec.as_ref());
-            let image = spec
-                .and_then(|spec| pod_status::agent_image(spec.template.spec.as_ref()))
-                .filter(|_| !wanted.daemon_follows);
-            let image = image.map_or_else(|| self.image(), |image| Ok(image.to_owned()))?;
-            let daemon = objects::client_daemon(&self.cluster, &image, set.as_ref());
-            let result = self.apply_support_object(&daemon, &live, wanted.whole);
-            attempts.note(result.await)?;
+            if wanted.daemon_follows || (set.is_none() && !wanted.has_unchecked) {
+                let daemon = objects::client_daemon(&self.cluster, &self.image()?, set.as_ref());
+                let result = self.apply_support_object(&daemon, &live, wanted.whole);
+                attempts.note(result.await)?;
+            }
         }
         let mut unwanted = objects::unwanted(&self.cluster);
         unwanted.extend(wanted.balancers.unwanted(&self.name));
@@ -274,6 +275,26 @@ impl Kube {
         Ok(live)
     }
 
+    /// Closes the gates of trials, and writes the configuration files that new pods need: once per reconciliation.
+    ///
+    /// # Errors
+    /// Transient API errors.
+    pub async fn apply_revisions(&mut self, observed: &Observed) -> Result<(), Error> {
+        if self.workloads_applied {
+            return Ok(());
+        }
+        let mut attempts = Attempts::default();
+        for mode in [Mode::Server, Mode::Client] {
+            attempts.note(self.continue_trial(mode, observed).await)?;
+        }
+        let mut problems = attempts.finish()?;
+        problems.extend(self.apply_config_files(observed).await?);
+        if !problems.is_empty() {
+            self.add_problems(problems);
+        }
+        Ok(())
+    }
+
     /// Brings the StatefulSets, and what is noted on claims and pods, up to date: once per
     /// reconciliation, however many steps it plans. `known` are the problems with the supporting
     /// objects. Returns what is impossible.
@@ -289,7 +310,7 @@ impl Kube {
         if self.workloads_applied {
             return Ok(Vec::new());
         }
-        let mut problems = self.apply_templates(bootstrapped, known).await?;
+        let mut problems = self.apply_templates(observed, bootstrapped, known).await?;
         self.end_image_checks().await?;
         self.end_unwanted_copy().await?;
         problems.extend(self.annotate_claims(observed).await?);
@@ -310,6 +331,7 @@ impl Kube {
     /// The API server's, if it may pass.
     async fn apply_templates(
         &mut self,
+        observed: &Observed,
         bootstrapped: bool,
         known: &[Problem],
     ) -> Result<Vec<Problem>, Error> {
@@ -318,52 +340,24 @@ impl Kube {
         }
         let image = self.image()?;
         self.delete_clients_with_other_claims(&image).await?;
-        let mut wanted: Vec<(Object, &StatefulSet)> = Vec::new();
-        if let Some(set) = self
+        let blocks = || {
+            known
+                .iter()
+                .chain(self.problems())
+                .map(|problem| problem.blocks)
+        };
+        let is_flagged = self
             .objects
             .servers
             .as_ref()
-            .filter(|set| bootstrapped || !pod_status::has_bootstrap_template(set))
-            && !known.iter().any(|problem| problem.blocks.servers())
-        {
-            let (object, _) =
-                objects::servers(&self.cluster, &image, replica_count(set), Some(set));
-            wanted.push((object, set));
-        }
-        if let Some(set) = &self.objects.clients
-            && !known.iter().any(|problem| problem.blocks.clients())
-        {
-            let (mut object, _) = objects::client_set(&self.cluster, &image, Some(set));
-            object.value["spec"]["replicas"] = json!(replica_count(set));
-            wanted.push((object, set));
-        }
+            .is_some_and(pod_status::has_bootstrap_template);
+        let servers = (bootstrapped || !is_flagged) && !blocks().any(Blocks::servers);
+        let clients = !blocks().any(Blocks::clients);
         let mut attempts = Attempts::default();
-        let mut updated = Vec::new();
-        for (object, set) in wanted {
-            let live = serde_json::to_value(set).unwrap_or_default();
-            if holds(&live, &object.value) {
-                continue;
+        for (mode, may_change) in [(Mode::Server, servers), (Mode::Client, clients)] {
+            if may_change {
+                attempts.note(Box::pin(self.apply_template(mode, observed)).await)?;
             }
-            match self.update_workload(&object, &set.metadata).await {
-                Ok(stored) => {
-                    tracing::info!(
-                        cluster = self.name,
-                        set = object.name(),
-                        "differed from the spec, updated"
-                    );
-                    updated.push(stored);
-                }
-                Err(error) => attempts.note(Err(error))?,
-            }
-        }
-        // The next step may change their number of replicas.
-        for set in updated {
-            let is_clients = set.metadata.name == Some(names::client(&self.name));
-            let place = match is_clients {
-                true => &mut self.objects.clients,
-                false => &mut self.objects.servers,
-            };
-            *place = Some(set);
         }
         attempts.finish()
     }

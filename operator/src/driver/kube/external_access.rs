@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::objects::{self, Kind, Object, Pools, replica_count};
 use super::observe::KubeObjects;
+use super::trial::Trial;
 use super::{Error, Kube, names};
 use crate::crd::{ConsulCluster, ExternalAccess};
 use crate::observe::{Addresses, Observed, Process};
@@ -88,6 +89,8 @@ impl Balancers {
         let access = cluster.spec.external_access.as_ref();
         let wanted = access.filter(|access| access.service().is_some());
         let wanted = wanted.map(Pools::of);
+        let trial = objects.servers.as_ref().and_then(Trial::of);
+        let in_former = trial.and_then(|trial| trial.balancer);
         let in_template = Pools::of_pod(template(objects));
         let replicas = objects.servers.as_ref().map_or(0, replica_count);
         let stopped = objects.hibernation().map_or(0, |record| record.servers);
@@ -100,9 +103,10 @@ impl Balancers {
             let users = [
                 wanted.filter(|_| ordinal < servers || exists),
                 in_template.filter(|_| exists),
+                in_former.filter(|_| exists),
                 in_pod,
             ];
-            if users == [None; 3] {
+            if users == [None; 4] {
                 continue;
             }
             found.needed.push(ordinal);

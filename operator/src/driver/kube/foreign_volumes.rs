@@ -18,7 +18,7 @@ use super::observe::KubeObjects;
 use super::{Error, Kube, names, ownership, pod_status};
 use crate::crd::ConsulCluster;
 use crate::observe::{Answers, ForeignVolumes};
-use crate::plan::Slot;
+use crate::plan::{Mode, Slot};
 
 /// What precedes the owner in the message of an agent that refuses its volume.
 const REFUSAL: &str = "this volume has the data of ConsulCluster ";
@@ -167,12 +167,7 @@ impl Kube {
             return Ok(());
         };
         // A restored template joins the Service of the original, so it is not woken as it is.
-        let (set, _) = objects::servers(
-            &self.cluster,
-            &self.image()?,
-            self.with_volumes(),
-            Some(live),
-        );
+        let set = self.wanted_set(Mode::Server, self.with_volumes())?;
         let stored = self.update_workload(&set, &live.metadata).await?;
         self.objects.servers = Some(stored);
         if self.objects.hibernation().is_some() {

@@ -87,17 +87,11 @@ impl Kube {
         self.patch_set(set, patch).await
     }
 
-    /// The agents' ConfigMap. Until the servers are back, it has the configuration that they were
-    /// stopped with.
+    /// The shared ConfigMap, to which an order can be added.
     pub(super) async fn config(&self) -> Result<Object, Error> {
         let mut config = objects::config(&self.cluster);
-        if self.objects.hibernation().is_none() {
-            self.add_unchecked(&mut config);
-            return Ok(config);
-        }
         let live = self.dynamic(config.kind).get_opt(config.name()).await?;
-        let live = serde_json::to_value(&live).unwrap_or_default();
-        objects::keep_config(&mut config, &live);
+        self.complete_shared_config(&mut config, Some(&serde_json::to_value(&live)?));
         Ok(config)
     }
 

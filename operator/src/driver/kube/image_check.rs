@@ -1,10 +1,7 @@
-//! Checks another image with a Job before the servers' template gets it.
+//! Checks a change of the image, the configuration or the pods with a Job for each role, before any object gets it.
 //!
-//! The template is the only record: once it has the image, the check is over. Until then, everything
-//! that starts a server starts it with the image that the others run.
-//!
-//! A check that cannot run says nothing about the image. The servers then change to it without one:
-//! one at a time, and no further than to the first that does not come back.
+//! This is the second guard, which spares the first server a failed start. A check that cannot run has not passed: it is
+//! reported, and the change relies on its [`Trial`] alone.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +10,18 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
 use kube::api::PropagationPolicy;
 use serde::Deserialize;
+use serde_json::json;
 
-use super::objects::{self, Kind, Object, replica_count};
+use super::objects::{self, CheckSize, Kind, Object, PodRole, replica_count};
+use super::read::pod_refusal;
+use super::revisions::Wanted;
+use super::trial::Trial;
 use super::{Error, Kube, names, observe, pod_status};
 use crate::backup::job_status;
+use crate::live_settings::Settings;
 use crate::observe::{Answers, BootstrapState, CheckSubject, ImageCheck, ImageCheckState};
 
 /// Time after which a Job without a pod gets none, for example because of a quota.
@@ -36,7 +39,7 @@ const HINT: &str = "\nRun 'agent ";
 
 /// What the Job of a check and its pod say.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum CheckResult {
+enum CheckResult {
     /// There is no Job, or one that ended without a result.
     Absent,
     /// There is no result yet.
@@ -47,6 +50,17 @@ pub(super) enum CheckResult {
     Refused(String),
     /// There will be no result, for a reason that has nothing to do with the image.
     Impossible(String),
+}
+
+/// The Jobs that an observation has looked at.
+#[derive(Debug, Clone, Default)]
+pub(super) struct CheckJobs {
+    /// Names of those whose result counts.
+    wanted: Vec<String>,
+    /// Names of those that cannot run.
+    impossible: Vec<String>,
+    /// The revision that is being checked, and the Jobs to try for it, in this order.
+    due: Option<(Wanted, Vec<Object>)>,
 }
 
 /// The agent's report.
@@ -162,96 +176,191 @@ impl Kube {
         pod_status::template_image(set)
     }
 
-    pub(super) fn skips_checks(&self) -> bool {
-        self.cluster.spec.update_policy.check_image == Some(false)
+    /// Whether agents of this role could lose something by a revision that has been neither checked nor in use.
+    fn needs_check(&self, wanted: &Wanted, answers: &BTreeMap<String, Answers>) -> bool {
+        if self.checked().split(' ').any(|hash| hash == wanted.check) {
+            return false;
+        }
+        let last_ready = match wanted.role {
+            PodRole::FirstServer | PodRole::Servers => self
+                .objects
+                .servers
+                .as_ref()
+                .map(|set| Trial::next(set).revision),
+            PodRole::Clients => self
+                .objects
+                .clients
+                .as_ref()
+                .filter(|set| replica_count(set) > 0)
+                .map(|set| Trial::next(set).revision),
+            PodRole::ClientAgents => self.daemon_template().map(pod_status::template_revision),
+        };
+        let Some(last_ready) = last_ready else {
+            return false;
+        };
+        let runs = |pod: &Pod| {
+            pod_status::is_ready(pod) && pod_status::revision(&pod.metadata) == wanted.revision
+        };
+        let is_in_use = last_ready == wanted.revision || self.objects.pods.iter().any(runs);
+        let live = Settings::of(&self.cluster).live_hash();
+        !(is_in_use && answers.values().any(|one| one.live_settings == live))
     }
 
-    /// Whether a server runs well with this image and everything else that the spec asks for. That
-    /// is so when a change is taken back before it has reached all servers.
-    pub(super) fn is_in_use(&self, image: &str) -> bool {
-        let live = self.objects.servers.as_ref();
-        let (_, revision) = objects::servers(&self.cluster, image, 0, live);
-        let mut servers = self.objects.server_pods(&self.name);
-        servers.any(|(_, pod)| {
-            pod_status::is_ready(pod) && pod_status::revision(&pod.metadata) == revision
-        })
+    fn checked(&self) -> &str {
+        let set = self.objects.servers.as_ref();
+        set.and_then(|set| set.annotations().get(names::CHECKED))
+            .map_or("", String::as_str)
     }
 
-    /// The state of the check of the configuration, or else of the image in the spec. None if the servers
-    /// may have the image.
+    /// The state of the checks. None if the objects may have what the spec asks for.
     pub(super) async fn observe_checks(
         &mut self,
         answers: &BTreeMap<String, Answers>,
     ) -> Result<Option<ImageCheck>, Error> {
-        if let Some(check) = self.observe_config(answers).await? {
-            return Ok(Some(check));
-        }
-        let (Some(image), Some(current)) = (&self.cluster.spec.image, self.protected_image())
-        else {
+        let is_on = self.cluster.spec.update_policy.check_image != Some(false);
+        let Some(current) = self.protected_image().filter(|_| is_on).map(str::to_owned) else {
             return Ok(None);
         };
-        let (image, current) = (image.clone(), current.to_owned());
-        if image == current || self.skips_checks() || self.is_in_use(&image) {
-            return Ok(None);
-        }
-        let job = objects::image_check(&self.cluster, &image);
-        self.objects.wanted_checks.push(job.name().to_owned());
-        let state = match self.check_result(&job).await? {
-            CheckResult::Absent => ImageCheckState::Due,
-            CheckResult::Open => ImageCheckState::Running,
-            CheckResult::Refused(why) => ImageCheckState::Refused(why),
-            CheckResult::Understands(formats) => match mismatch(&formats, answers) {
-                Some(why) => ImageCheckState::Refused(why),
-                None => return Ok(None),
-            },
-            CheckResult::Impossible(why) => {
-                tracing::warn!(cluster = self.name, image, why, "image not checked");
-                return Ok(None);
+        let image = self.image()?;
+        let subject = if image == current {
+            CheckSubject::Config
+        } else {
+            CheckSubject::Image
+        };
+        let mut open = None;
+        for wanted in self.objects.wanted.clone() {
+            if !self.needs_check(&wanted, answers) {
+                continue;
             }
-        };
-        Ok(Some(ImageCheck {
+            let state = match self.observe_check(&image, &wanted).await? {
+                CheckResult::Absent => Some(ImageCheckState::Due),
+                CheckResult::Open => Some(ImageCheckState::Running),
+                CheckResult::Refused(why) if wanted.role == PodRole::Servers => {
+                    Some(ImageCheckState::Refused(why))
+                }
+                CheckResult::Refused(why) => {
+                    Some(ImageCheckState::Refused(format!("for clients: {why}")))
+                }
+                CheckResult::Understands(formats) => mismatch(&formats, answers)
+                    .filter(|_| subject == CheckSubject::Image)
+                    .map(ImageCheckState::Refused),
+                CheckResult::Impossible(why) => {
+                    self.warn_unchecked(wanted.role, &why);
+                    None
+                }
+            };
+            // One Job at a time, because a quota may have room for no more.
+            if state.is_some() {
+                open = state;
+                break;
+            }
+        }
+        Ok(open.map(|state| ImageCheck {
             image,
             current,
             state,
-            subject: CheckSubject::Image,
+            subject,
         }))
     }
 
-    pub(super) async fn check_result(&self, job: &Object) -> Result<CheckResult, Error> {
+    /// The result of the small pod, or if that cannot run, of one with the agents' resources.
+    async fn observe_check(&mut self, image: &str, wanted: &Wanted) -> Result<CheckResult, Error> {
+        let job = |size| objects::check_job(&self.cluster, image, wanted.role, size);
+        let (small, large) = (job(CheckSize::Small), job(CheckSize::OfAgents));
+        let (of_small, of_large) = (
+            self.check_result(&small).await?,
+            self.check_result(&large).await?,
+        );
+        let jobs = &mut self.objects.check_jobs;
+        for (job, result) in [(&small, &of_small), (&large, &of_large)] {
+            jobs.wanted.push(job.name().to_owned());
+            if matches!(result, CheckResult::Impossible(_)) {
+                jobs.impossible.push(job.name().to_owned());
+            }
+        }
+        let (result, due) = match (of_small, of_large) {
+            (CheckResult::Absent, CheckResult::Absent) => (CheckResult::Absent, vec![small, large]),
+            (CheckResult::Absent | CheckResult::Impossible(_), result) => (result, vec![large]),
+            (result, _) => (result, Vec::new()),
+        };
+        jobs.due = Some((wanted.clone(), due));
+        Ok(result)
+    }
+
+    async fn check_result(&self, job: &Object) -> Result<CheckResult, Error> {
         let now = Timestamp::now();
         let mut pods = self.objects.checks.iter();
         let pod = pods.find(|pod| job_of(pod).is_some_and(|owner| owner.name == job.name()));
         if let Some(pod) = pod {
-            return Ok(result_of_pod(pod, now));
+            let mut volumes = pod
+                .spec
+                .iter()
+                .flat_map(|spec| spec.volumes.iter().flatten());
+            let has_claim = volumes.any(|volume| volume.persistent_volume_claim.is_some());
+            return Ok(match self.objects.mount_refusals.get(&pod.name_any()) {
+                // An agent may be using that volume.
+                Some(why) if has_claim => CheckResult::Impossible(why.clone()),
+                Some(why) => CheckResult::Refused(why.clone()),
+                None => result_of_pod(pod, now),
+            });
         }
-        let found = self.api::<Job>().get_opt(job.name()).await;
-        match found.map_err(Error::from) {
-            Ok(found) => Ok(result_of_job(found.as_ref(), now)),
-            Err(error) => match error.refusal() {
-                Some(refusal) => Ok(CheckResult::Impossible(refusal.to_owned())),
-                None => Err(error),
-            },
+        let found = match self
+            .api::<Job>()
+            .get_opt(job.name())
+            .await
+            .map_err(Error::from)
+        {
+            Ok(found) => found,
+            Err(error) => {
+                return error
+                    .refusal()
+                    .map(|why| CheckResult::Impossible(why.to_owned()))
+                    .ok_or(error);
+            }
+        };
+        if let Some(found) = found.as_ref().filter(|job| !job_status::is_finished(job))
+            && let Some(why) = pod_refusal(self.api(), &found.metadata).await?
+        {
+            return Ok(CheckResult::Impossible(why));
         }
+        Ok(result_of_job(found.as_ref(), now))
     }
 
-    /// Creates the Job that checks an image. Where there can be none, the servers get it without a check.
-    pub(super) async fn start_image_check(&self, image: &str) -> Result<(), Error> {
-        let job = objects::image_check(&self.cluster, image);
-        match self.start_check(&job).await {
-            Err(Error::Impossible(problem)) => {
-                tracing::warn!(cluster = self.name, image, %problem, "image not checked");
-                let live = self.objects.servers.as_ref();
-                let replicas = live.map_or(0, replica_count);
-                let (set, _) = objects::servers(&self.cluster, image, replicas, live);
-                let live = live.map(|live| &live.metadata);
-                self.apply_workload(&set, live).await
+    fn warn_unchecked(&mut self, role: PodRole, why: &str) {
+        let (role, why) = (role.role(), crate::problem::one_line(why));
+        let note = format!(
+            "the change of the {role} pods was not checked, and one pod tries it first: {why}"
+        );
+        self.objects.warnings.push(("CheckSkipped", note));
+    }
+
+    /// Creates the Job that is due. If the API server refuses it, records that the check is over.
+    pub(super) async fn start_check(&mut self) -> Result<(), Error> {
+        let Some((wanted, jobs)) = self.objects.check_jobs.due.take() else {
+            return Ok(());
+        };
+        let mut refusal = None;
+        for job in &jobs {
+            match self.create_check(job).await {
+                Err(Error::Impossible(problem)) => refusal = Some(problem.message),
+                other => return other,
             }
-            other => other,
         }
+        let (Some(why), Some(set)) = (refusal, &self.objects.servers) else {
+            return Ok(());
+        };
+        let checked = format!("{} {}", self.checked(), wanted.check);
+        self.patch_set(
+            set,
+            json!({"metadata": {"annotations": {names::CHECKED: checked}}}),
+        )
+        .await?;
+        self.warn_unchecked(wanted.role, &why);
+        Ok(())
     }
 
     /// Creates the Job of a check. One that ended without a result is deleted first.
-    pub(super) async fn start_check(&self, job: &Object) -> Result<(), Error> {
+    async fn create_check(&self, job: &Object) -> Result<(), Error> {
         if self.create(job).await? {
             return Ok(());
         }
@@ -272,15 +381,27 @@ impl Kube {
     /// # Errors
     /// The API server's, if it may pass. Kubernetes deletes the Jobs after a while in any case.
     pub(super) async fn end_image_checks(&self) -> Result<(), Error> {
-        let jobs = self.objects.checks.iter().filter_map(job_of);
-        let jobs: Vec<_> = jobs
-            .filter(|job| !self.objects.wanted_checks.contains(&job.name))
-            .collect();
-        for job in jobs {
-            let propagation = PropagationPolicy::Background;
-            let deleted = self.delete(Kind::Job, &job.name, Some(&job.uid), propagation);
-            match deleted.await {
+        let CheckJobs {
+            wanted, impossible, ..
+        } = &self.objects.check_jobs;
+        let is_recorded = self
+            .objects
+            .wanted
+            .iter()
+            .all(|one| self.checked().contains(&one.check));
+        let jobs = self
+            .objects
+            .checks
+            .iter()
+            .filter_map(job_of)
+            .map(|job| &job.name);
+        let mut ended: Vec<_> = jobs.filter(|name| !wanted.contains(name)).collect();
+        // Their pods would take the place that a stopped server frees in a quota.
+        ended.extend(impossible.iter().filter(|_| is_recorded));
+        for name in ended {
+            match self.delete_own(Kind::Job, name).await {
                 Ok(()) | Err(Error::Impossible(_)) => {}
+                Err(error) if error.refusal().is_some() => {}
                 Err(error) => return Err(error),
             }
         }

@@ -3,6 +3,7 @@
 //! operator restarts nothing.
 
 mod client_data;
+mod config_files;
 mod data_copy;
 mod external_access;
 mod image_check;
@@ -18,16 +19,17 @@ use kube::api::ApiResource;
 use serde_json::{Value, json};
 
 pub(super) use client_data::has_other_claims;
+pub(super) use config_files::{config_files, files_of, is_ahead, limit_to_servers, mounted_files};
 pub(super) use data_copy::data_copy;
 pub(super) use external_access::{Pools, addresses, advertising, server_service};
-pub(super) use image_check::{config_check, image_check};
+pub(super) use image_check::{CheckSize, check_hash, check_job};
+pub(super) use pod_template::PodRole;
 pub(super) use secrets::{agent_secrets, cluster_secrets};
 pub(super) use support::{
-    add_unchecked_config, base, config, first_claim, keep_config, permit, published_config,
-    unwanted,
+    add_unchecked_config, base, config, first_claim, keep_config, permit, unwanted,
 };
 pub(super) use workloads::{
-    client_daemon, client_set, extra_args, first_server, replica_count, resizable, servers,
+    client_daemon, client_set, first_server, replica_count, resizable, servers,
 };
 
 use super::names;
@@ -47,6 +49,12 @@ impl Object {
     /// Its name.
     pub(super) fn name(&self) -> &str {
         self.value["metadata"]["name"].as_str().unwrap_or_default()
+    }
+
+    /// The label [`names::REVISION`] of a workload's pods.
+    pub(super) fn revision(&self) -> &str {
+        let labels = &self.value["spec"]["template"]["metadata"]["labels"];
+        labels[names::REVISION].as_str().unwrap_or_default()
     }
 
     /// Requires that the existing object has not changed since it was read. It may belong to

@@ -3,19 +3,21 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
-use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::Timestamp;
 
 use super::agents::EXPIRED;
 use super::external_access::Balancers;
+use super::image_check::CheckJobs;
 use super::objects::replica_count;
-use super::{names, pod_status, resize};
+use super::revisions::Wanted;
+use super::{names, pod_status, resize, trial};
 use crate::crd::{ConsulCluster, ConsulClusterSpec, Copied};
 use crate::observe::{
     Agent, Answers, BootstrapState, CopyState, Hibernation, ImageCheck, Observed, Process,
     RaftData, Running,
 };
-use crate::plan::Desired;
+use crate::plan::{Desired, Mode};
 
 /// Age at which a failure Event is ignored. The StatefulSet controller retries within minutes.
 const REFUSAL_SECONDS_MAX: i64 = 600;
@@ -43,11 +45,16 @@ pub(super) struct KubeObjects {
     pub client_agents: Vec<Pod>,
     /// Pods that check another image.
     pub checks: Vec<Pod>,
-    /// Check of the image in the spec. None if the servers may have that image, and until they are
-    /// back from a hibernation.
+    /// Check of a change. While there is one, no template and no configuration file changes.
     pub image_check: Option<ImageCheck>,
-    /// Names of the Jobs of checks whose result counts.
-    pub wanted_checks: Vec<String>,
+    /// Its Jobs.
+    pub check_jobs: CheckJobs,
+    /// The revisions that the spec asks for.
+    pub wanted: Vec<Wanted>,
+    /// All ConfigMaps.
+    pub config_maps: Vec<ConfigMap>,
+    /// Reasons and notes of the guards that this reconcile had to do without.
+    pub warnings: Vec<(&'static str, String)>,
     /// The DaemonSet of client agents, if the spec asks for one.
     pub daemon_set: Option<DaemonSet>,
     /// Pods that copy the data of another cluster.
@@ -72,7 +79,7 @@ pub(super) struct KubeObjects {
     pub claim_refusals: BTreeMap<String, String>,
     /// Why pods do not get their volumes, by pod name.
     pub mount_refusals: BTreeMap<String, String>,
-    /// When the agents' configuration last changed. Only read if an agent has ended.
+    /// When the agents' configuration last changed.
     pub config_changed: Option<Timestamp>,
     /// Load balancers of the servers.
     pub balancers: Balancers,
@@ -93,6 +100,32 @@ pub(super) fn bootstrap_state(cluster: &ConsulCluster) -> BootstrapState {
 }
 
 impl KubeObjects {
+    /// The StatefulSet of the servers or of the clients.
+    pub(super) fn set(&self, mode: Mode) -> Option<&StatefulSet> {
+        match mode {
+            Mode::Server => self.servers.as_ref(),
+            Mode::Client => self.clients.as_ref(),
+        }
+    }
+
+    /// Keeps the result of a write, on which the next one is based.
+    pub(super) fn store_set(&mut self, mode: Mode, set: StatefulSet) {
+        match mode {
+            Mode::Server => self.servers = Some(set),
+            Mode::Client => self.clients = Some(set),
+        }
+    }
+
+    /// Why the StatefulSet cannot create pods.
+    pub(super) fn pod_refusal(&self, set: &StatefulSet) -> Option<&String> {
+        let is_servers = |servers: &StatefulSet| servers.metadata.name == set.metadata.name;
+        if self.servers.as_ref().is_some_and(is_servers) {
+            self.refusal.as_ref()
+        } else {
+            self.client_refusal.as_ref()
+        }
+    }
+
     /// Pod of a StatefulSet by ordinal.
     pub(super) fn pod(&self, set: &str, number: usize) -> Option<&Pod> {
         let is = |pod: &&Pod| names::number(set, name(&pod.metadata.name)) == Some(number);
@@ -149,6 +182,7 @@ impl KubeObjects {
         let delayed = self
             .pods
             .iter()
+            .chain(&self.checks)
             .filter(|pod| pod_status::is_delayed(pod, now));
         delayed
             .filter_map(|pod| Some((pod.metadata.uid.clone()?, pod.metadata.name.clone()?)))
@@ -270,24 +304,13 @@ impl KubeObjects {
         let Some(set) = set.filter(|set| number < replica_count(set)) else {
             return Process::Absent;
         };
-        let template = set.spec.as_ref().map(|spec| &spec.template);
-        let is_servers = |servers: &StatefulSet| servers.metadata.name == set.metadata.name;
-        let refusal = match self.servers.as_ref().is_some_and(is_servers) {
-            true => &self.refusal,
-            false => &self.client_refusal,
-        };
         Process::Running(Running {
-            bootstrap: pod_status::has_bootstrap_flag(
-                template.and_then(|template| template.spec.as_ref()),
-            ),
-            revision: template
-                .and_then(|template| template.metadata.as_ref())
-                .map(pod_status::revision)
-                .unwrap_or_default(),
+            bootstrap: pod_status::has_bootstrap_template(set),
+            revision: trial::revision_of_missing(self, set, now),
             uptime_seconds: 0.0,
             stopping: false,
             unready: false,
-            start_problem: refusal.clone().unwrap_or_default(),
+            start_problem: self.pod_refusal(set).cloned().unwrap_or_default(),
             lost: String::new(),
             resize: None,
         })

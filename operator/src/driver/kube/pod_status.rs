@@ -1,7 +1,7 @@
 //! Reads the state of an agent from its pod. Pure.
 
 use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
-use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 
@@ -34,6 +34,32 @@ pub(super) fn revision(metadata: &ObjectMeta) -> String {
         .unwrap_or_default()
 }
 
+/// Configuration hash of the pods of a template.
+pub(super) fn template_revision(template: &PodTemplateSpec) -> String {
+    template.metadata.as_ref().map(revision).unwrap_or_default()
+}
+
+/// Configuration hash in the template of a StatefulSet.
+pub(super) fn set_revision(set: &StatefulSet) -> String {
+    set.spec
+        .as_ref()
+        .map(|spec| template_revision(&spec.template))
+        .unwrap_or_default()
+}
+
+/// The pod in the template of a StatefulSet.
+pub(super) fn template_pod(set: &StatefulSet) -> Option<&PodSpec> {
+    set.spec.as_ref()?.template.spec.as_ref()
+}
+
+/// Whether the StatefulSet controller has processed the latest spec.
+pub(super) fn is_processed(set: &StatefulSet) -> bool {
+    set.status
+        .as_ref()
+        .and_then(|status| status.observed_generation)
+        >= set.metadata.generation
+}
+
 /// The agent among the containers of a pod. Others may come before it.
 pub(super) fn agent_spec(pod: Option<&PodSpec>) -> Option<&Container> {
     let mut containers = pod?.containers.iter();
@@ -47,7 +73,7 @@ pub(super) fn agent_image(pod: Option<&PodSpec>) -> Option<&str> {
 
 /// Image of the agent in the template of a StatefulSet.
 pub(super) fn template_image(set: &StatefulSet) -> Option<&str> {
-    agent_image(set.spec.as_ref()?.template.spec.as_ref())
+    agent_image(template_pod(set))
 }
 
 /// Whether the pod runs with `-bootstrap`.
@@ -58,11 +84,7 @@ pub(super) fn has_bootstrap_flag(pod: Option<&PodSpec>) -> bool {
 
 /// Whether the template of the StatefulSet has `-bootstrap`.
 pub(super) fn has_bootstrap_template(set: &StatefulSet) -> bool {
-    has_bootstrap_flag(
-        set.spec
-            .as_ref()
-            .and_then(|spec| spec.template.spec.as_ref()),
-    )
+    has_bootstrap_flag(template_pod(set))
 }
 
 /// Status of the agent's container.
@@ -136,7 +158,8 @@ pub(crate) fn is_ready(pod: &Pod) -> bool {
     })
 }
 
-pub(super) fn running(pod: &Pod, now: Timestamp) -> Running {
+/// The state of the agent in a pod.
+pub(crate) fn running(pod: &Pod, now: Timestamp) -> Running {
     let conditions = pod
         .status
         .as_ref()

@@ -104,6 +104,8 @@ pub(crate) fn rules() -> Vec<PolicyRule> {
             &["statefulsets", "daemonsets"],
             &with(&["create", "patch", "delete"]),
         ),
+        // `currentRevision` is what a pod comes back with before its turn in a rollout.
+        rule("apps", &["statefulsets/status"], &["patch"]),
         // Servers get changed resources while they run, and then another label.
         rule("", &["pods"], &with(&["patch", "delete"])),
         rule("", &["pods/resize"], &["patch"]),

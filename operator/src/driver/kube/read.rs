@@ -11,7 +11,7 @@ use kube::{Api, ResourceExt as _};
 
 use super::objects::{Kind, replica_count};
 use super::observe::{self, KubeObjects};
-use super::{Error, Kube, data_copy, image_check, names, pod_status};
+use super::{Error, Kube, data_copy, image_check, names};
 use crate::problem::{Blocks, Problem};
 
 /// Events with these fields. They only explain what is seen elsewhere, so the operator can do
@@ -95,8 +95,15 @@ impl Kube {
         );
         let agents = ListParams::default().labels(&agents);
         let (sets, pods, claims) = (self.api::<StatefulSet>(), self.api::<Pod>(), self.api());
-        let (sets, pods, claims) =
-            futures::try_join!(sets.list(&all), pods.list(&agents), claims.list(&all))?;
+        let maps = self.api::<ConfigMap>();
+        let (sets, pods, claims, maps) = futures::join!(
+            sets.list(&all),
+            pods.list(&agents),
+            claims.list(&all),
+            maps.list(&all)
+        );
+        let (sets, pods, claims) = (sets?, pods?, claims?);
+        let config_maps = unless_refused(maps.map(|list| Some(list.items)))?.unwrap_or_default();
         let pods = pods.items.into_iter();
         let (checks, pods): (Vec<Pod>, Vec<Pod>) = pods.partition(image_check::is_check);
         let (copies, pods) = pods.into_iter().partition(data_copy::is_copy);
@@ -112,6 +119,9 @@ impl Kube {
             checks,
             copies,
             claims,
+            config_changed: self.config_changed(&config_maps),
+            config_maps,
+            daemon_set: self.daemon_set().await?,
             ..KubeObjects::default()
         };
         for set in sets.items {
@@ -140,25 +150,19 @@ impl Kube {
         found.client_refusal = self.refusal(&found, found.clients.as_ref()).await?;
         found.claim_refusals = self.claim_refusals(&found).await?;
         found.mount_refusals = self.mount_refusals(&found).await?;
-        found.config_changed = self.config_changed(&found).await?;
+
         Ok(found)
     }
 
-    /// When the agents' configuration last changed. Only needed if an agent has ended, which may be
-    /// due to the former one.
-    async fn config_changed(&self, found: &KubeObjects) -> Result<Option<Timestamp>, Error> {
-        let ended = |pod| pod_status::ended_at(pod).is_some();
-        if !found.pods.iter().any(ended) {
-            return Ok(None);
-        }
+    /// When the agents' configuration last changed. An agent may have ended because of the former one.
+    fn config_changed(&self, maps: &[ConfigMap]) -> Option<Timestamp> {
         let name = names::config(&self.name);
-        let map = self.api::<ConfigMap>().get_metadata_opt(&name).await?;
-        let writes = map.and_then(|map| map.metadata.managed_fields);
-        let own = writes.into_iter().flatten().filter(|write| {
+        let maps = maps.iter().filter(|map| map.name_any().starts_with(&name));
+        let own = maps.flat_map(|map| map.managed_fields()).filter(|write| {
             let manager = write.manager.as_deref();
             manager == Some(names::MANAGER)
         });
-        Ok(own.filter_map(|write| Some(write.time?.0)).max())
+        own.filter_map(|write| Some(write.time.as_ref()?.0)).max()
     }
 
     async fn events(&self, fields: &str) -> Result<Vec<Event>, Error> {
@@ -205,9 +209,23 @@ impl Kube {
         if delayed.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let fields = "involvedObject.kind=Pod,reason=FailedMount";
-        let mut events = self.events(fields).await?;
+        let mut events = self
+            .events("involvedObject.kind=Pod,reason=FailedMount")
+            .await?;
         events.retain(|event| observe::is_lasting(event, now));
+        if !found.checks.is_empty() {
+            // Reported once, if an agent on another node has the volume.
+            let attach = self
+                .events("involvedObject.kind=Pod,reason=FailedAttachVolume")
+                .await?;
+            let is_of_check = |event: &Event| {
+                found
+                    .checks
+                    .iter()
+                    .any(|pod| pod.metadata.uid == event.involved_object.uid)
+            };
+            events.extend(attach.into_iter().filter(is_of_check));
+        }
         Ok(observe::latest_messages(&delayed, events))
     }
 }

@@ -12,7 +12,7 @@ use crate::plan::QuorumRecovery;
 impl Kube {
     /// Orders the survivor to become the only voter at its next start. The order identifies its log
     /// by the last entry.
-    pub(super) async fn recover(&self, alone: &QuorumRecovery) -> Result<(), Error> {
+    pub(super) async fn recover(&mut self, alone: &QuorumRecovery) -> Result<(), Error> {
         let QuorumRecovery {
             server,
             address: _,

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use http::Method;
-use serde_json::Value;
+use kube::ResourceExt as _;
+use serde_json::{Value, json};
 
 use super::agents::{AgentError, Target};
+use super::objects::Kind;
 use super::security::LATER;
 use super::{Error, Kube, SecurityOutcome, names};
 use crate::observe::{Observed, live_settings};
@@ -23,6 +25,19 @@ impl Kube {
         self.check_leadership()?;
         let mut targets = self.targets();
         targets.retain(|target| agents.contains(&target.node));
+        let hash = &self.desired.live_settings;
+        for pod in &self.objects.pods {
+            let name = pod.name_any();
+            if targets.iter().any(|target| target.pod == name)
+                && pod.annotations().get(names::RELOAD) != Some(hash)
+            {
+                // The kubelet updates the files of a changed pod at once, and of any other within a minute or two.
+                let patch = json!({"metadata": {"annotations": {names::RELOAD: hash}}});
+                if let Err(error) = self.merge(Kind::Pod, &name, &patch).await {
+                    tracing::debug!(%error, "cannot annotate the pod");
+                }
+            }
+        }
         Ok(self.reload_targets(&targets).await?)
     }
 
@@ -122,7 +137,6 @@ fn behind(nodes: &str, wanted: &str) -> Result<BTreeSet<String>, serde_json::Err
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 

@@ -8,6 +8,7 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, ResourceExt as _};
 
 use super::objects::replica_count;
+use super::trial::Trial;
 use super::{Error, Kube, names, pod_status, post_params};
 use crate::backup::job::short;
 use crate::crd::{
@@ -137,8 +138,14 @@ impl Kube {
         let (Some(set), None) = (&self.objects.servers, self.objects.hibernation()) else {
             return Ok(Change::None);
         };
+        // Admission may rewrite the image of a pod, so that of its template counts.
+        let (last_ready, latest) = (Trial::next(set), pod_status::set_revision(set));
         let images: Vec<&str> = (self.objects.server_pods(&self.name))
-            .filter_map(|(_, pod)| pod_status::agent_image(pod.spec.as_ref()))
+            .filter_map(|(_, pod)| match pod_status::revision(&pod.metadata) {
+                revision if revision == last_ready.revision => last_ready.image.as_deref(),
+                revision if revision == latest => pod_status::template_image(set),
+                _ => pod_status::agent_image(pod.spec.as_ref()),
+            })
             .collect();
         let image = image_change(&images, &self.image()?);
         Ok(image.max(scale_down(replica_count(set), self.desired.servers)))

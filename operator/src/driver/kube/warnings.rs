@@ -21,7 +21,12 @@ impl Kube {
             note,
             warning: true,
         };
-        kills.chain(starves).chain(former).map(event).collect()
+        kills
+            .chain(starves)
+            .chain(former)
+            .chain(self.objects.warnings.iter().cloned())
+            .map(event)
+            .collect()
     }
 
     /// A sentence for each agent that was killed for its memory lately.

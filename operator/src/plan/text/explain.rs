@@ -65,7 +65,7 @@ pub fn explain(step: &Step) -> &'static str {
             "no server is stopped for an image that cannot be pulled, rejects the configuration, or does not support the data format"
         }
         Step::CheckConfig { .. } => {
-            "every agent reads the same file, so none could restart if it had a mistake"
+            "no agent is stopped for a change with which it could not start"
         }
         Step::ReplaceServer { .. } => {
             "it has an outdated configuration, and the others form a quorum of caught-up voters or cannot reach it"

@@ -206,7 +206,7 @@ impl Display for Cause<'_> {
             ),
             Stall::ConfigRefused { error } => write!(
                 f,
-                "the agents keep their configuration, because the new one failed its check: {error}; correct spec.config or spec.extraArgs"
+                "the agents keep their configuration, because the new one failed its check: {error}; correct spec.config, spec.extraArgs or the settings of the pods"
             ),
             Stall::WithoutEffect { step, minutes } => write!(
                 f,

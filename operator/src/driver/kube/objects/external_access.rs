@@ -26,7 +26,7 @@ const ADVERTISE_POD: &str = "-advertise=$(POD_IP)";
 const NODE_IP: &str = "CONSUL_NODE_IP";
 
 /// The gossip pools in which a server advertises its external address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Pools {
     /// That of its datacenter, and that of all datacenters.
     LanAndWan,

@@ -1,9 +1,9 @@
-//! The Job that checks another image or configuration. Its pod is that of a server, with a command that validates the
-//! configuration instead of starting the agent. So it fails for the reasons for which a server would.
+//! The Job that checks a change in advance. Its pod is that of a server or a client, with a command that validates the
+//! configuration instead of starting the agent. So it fails for most reasons for which that pod would.
 
 use serde_json::{Value, json};
 
-use super::pod_template::{PodRole, unnamed};
+use super::pod_template::{PodRole, push, unnamed};
 use super::{Kind, Object, names, own_name, support};
 use crate::backup::job::REPORT;
 use crate::crd::ConsulCluster;
@@ -13,7 +13,7 @@ const TIME_LIMIT_SECONDS: u32 = 3600;
 /// Time until Kubernetes deletes a Job that has ended. After that, a refused image is checked again.
 const KEPT_SECONDS: u32 = 3600;
 
-/// Fields of a server's pod that this one does not take over as they are, such as the rules that keep
+/// Fields of an agent's pod that this one does not take over as they are, such as the rules that keep
 /// servers apart. It gets all others.
 const OWN_POD_FIELDS: [&str; 5] = [
     "terminationGracePeriodSeconds",
@@ -24,47 +24,41 @@ const OWN_POD_FIELDS: [&str; 5] = [
 ];
 
 /// The same for the agent's container.
-const OWN_CONTAINER_FIELDS: [&str; 7] = [
+const OWN_CONTAINER_FIELDS: [&str; 6] = [
     "args",
     "envFrom",
     "ports",
     "readinessProbe",
     "startupProbe",
     "livenessProbe",
-    "resources",
 ];
 
-/// The container's first fields. Their order is part of the Job's name.
-const CONTAINER_ORDER: [&str; 7] = [
-    "name",
-    "image",
-    "imagePullPolicy",
-    "env",
-    "volumeMounts",
-    "securityContext",
-    "terminationMessagePolicy",
-];
-
-/// The Job for an image. Its name stands for the image, the configuration and everything else that
-/// the pod gets, so its result is never taken for that of another one.
-pub(crate) fn image_check(cluster: &ConsulCluster, image: &str) -> Object {
-    job(cluster, template(cluster, image))
+/// The resources of a check's pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CheckSize {
+    /// Few, so that it fits beside large agents.
+    Small,
+    /// Those of the agents, which every LimitRange accepts that accepts them.
+    OfAgents,
 }
 
-/// The Job for a configuration that is not in the agents' file yet.
-pub(crate) fn config_check(cluster: &ConsulCluster, image: &str) -> Object {
-    let mut template = template(cluster, image);
-    let volumes = template["spec"]["volumes"].as_array_mut();
-    let mut volumes = volumes.into_iter().flatten();
-    if let Some(volume) = volumes.find(|volume| volume["name"] == "config") {
-        let file = json!({"key": support::unchecked_key(cluster), "path": support::CONFIG_FILE});
-        volume["configMap"]["items"] = json!([file]);
-    }
-    job(cluster, template)
+/// Hash of what a check examines. Labels, annotations, sidecars and resources are not among that.
+pub(crate) fn check_hash(cluster: &ConsulCluster, image: &str, role: PodRole) -> String {
+    let mut pod = template(cluster, image, role, CheckSize::Small)["spec"].take();
+    pod.sort_all_objects();
+    crate::plan::hash(&pod.to_string())
 }
 
-fn job(cluster: &ConsulCluster, template: Value) -> Object {
-    let hash = crate::plan::hash(&format!("{template}\n{}", support::config_text(cluster)));
+/// The Job of a check. Its name stands for everything that the pod gets, so its result is never taken for that of
+/// another one.
+pub(crate) fn check_job(
+    cluster: &ConsulCluster,
+    image: &str,
+    role: PodRole,
+    size: CheckSize,
+) -> Object {
+    let template = template(cluster, image, role, size);
+    let hash = crate::plan::hash(&template.to_string());
     let kind = Kind::Job;
     let mut value = kind.object(cluster, &names::image_check(own_name(cluster), &hash));
     value["metadata"]["labels"][names::ROLE] = json!(names::IMAGE_CHECK);
@@ -77,9 +71,15 @@ fn job(cluster: &ConsulCluster, template: Value) -> Object {
     Object { kind, value }
 }
 
-fn template(cluster: &ConsulCluster, image: &str) -> Value {
-    let server = unnamed(cluster, image, PodRole::Servers);
-    let mut metadata = server["metadata"].clone();
+fn template(cluster: &ConsulCluster, image: &str, role: PodRole, size: CheckSize) -> Value {
+    let mut cluster = cluster.clone();
+    // A load balancer may have no address yet.
+    cluster
+        .spec
+        .external_access
+        .take_if(|access| access.service().is_some());
+    let agent = unnamed(&cluster, image, role);
+    let mut metadata = agent["metadata"].clone();
     let jobs = cluster.spec.jobs.clone().unwrap_or_default();
     for (field, entries) in [("labels", jobs.labels), ("annotations", jobs.annotations)] {
         for (key, value) in entries {
@@ -92,42 +92,51 @@ fn template(cluster: &ConsulCluster, image: &str) -> Value {
         // Part of the node name. A StatefulSet sets it for its pods.
         labels.insert("apps.kubernetes.io/pod-index".to_owned(), json!("0"));
     }
-    let mut pod = inherited(&server["spec"], &OWN_POD_FIELDS, &[]);
-    pod["volumes"] = server["spec"]["volumes"].clone();
+    let mut pod = inherited(&agent["spec"], &OWN_POD_FIELDS);
+    pod["volumes"] = agent["spec"]["volumes"].clone();
     pod["restartPolicy"] = json!("Never");
     // The image may be for the processors of some nodes only.
-    let nodes = &server["spec"]["affinity"]["nodeAffinity"];
+    let nodes = &agent["spec"]["affinity"]["nodeAffinity"];
     if !nodes.is_null() {
         pod["affinity"] = json!({"nodeAffinity": nodes});
     }
-    if let (Some(volumes), false) = (pod["volumes"].as_array_mut(), cluster.spec.ephemeral) {
-        volumes.push(json!({"name": "data", "emptyDir": {}}));
+    if let Some(volumes) = pod["volumes"].as_array_mut() {
+        volumes.retain(|volume| volume["name"] != "data");
+        for volume in volumes
+            .iter_mut()
+            .filter(|volume| volume["name"] == "config")
+        {
+            let file =
+                json!({"key": support::unchecked_key(&cluster), "path": support::CONFIG_FILE});
+            volume["configMap"]["items"] = json!([file]);
+        }
     }
-    pod["containers"] = json!([container(&server["spec"]["containers"][0])]);
+    push(&mut pod["volumes"], json!({"name": "data", "emptyDir": {}}));
+    pod["containers"] = json!([container(&agent["spec"]["containers"][0], size)]);
     json!({"metadata": metadata, "spec": pod})
 }
 
-fn container(agent: &Value) -> Value {
-    let mut container = inherited(agent, &OWN_CONTAINER_FIELDS, &CONTAINER_ORDER);
+fn container(agent: &Value, size: CheckSize) -> Value {
+    let mut container = inherited(agent, &OWN_CONTAINER_FIELDS);
     let report = format!("-report={REPORT}");
     let mut args = vec![json!("validate"), json!(report)];
     // All but the command `agent`.
     let flags = agent["args"].as_array().into_iter().flatten().skip(1);
     args.extend(flags.cloned());
     container["args"] = json!(args);
-    // With limits, because some quotas ask for them.
-    container["resources"] = json!({
-        "requests": {"cpu": "10m", "memory": "32Mi"},
-        "limits": {"cpu": "1", "memory": "256Mi"},
-    });
+    if size == CheckSize::Small {
+        // With limits, because some quotas ask for them.
+        container["resources"] = json!({
+            "requests": {"cpu": "10m", "memory": "32Mi"},
+            "limits": {"cpu": "1", "memory": "256Mi"},
+        });
+    }
     container
 }
 
-/// An object without the fields `own`, and with those of `order` first.
-fn inherited(object: &Value, own: &[&str], order: &[&str]) -> Value {
-    let mut fields: Vec<_> = object.as_object().into_iter().flatten().collect();
-    fields.retain(|(name, _)| !own.contains(&name.as_str()));
-    fields.sort_by_key(|(name, _)| order.iter().take_while(|first| first != name).count());
-    let fields = fields.into_iter();
+/// An object without the fields `own`.
+fn inherited(object: &Value, own: &[&str]) -> Value {
+    let fields = object.as_object().into_iter().flatten();
+    let fields = fields.filter(|(name, _)| !own.contains(&name.as_str()));
     fields.map(|(name, value)| (name, value.clone())).collect()
 }

@@ -14,7 +14,7 @@ use crate::security::agent_files::{self, HTTPS_PORT};
 /// Mount path of the data volume.
 pub(super) const DATA: &str = "/consul/data";
 /// Mount path of the configuration.
-const CONFIG: &str = "/consul/config";
+pub(super) const CONFIG: &str = "/consul/config";
 
 /// How long a server still accepts connections after its pod was deleted. kube-proxy updates its rules at most once a
 /// second. Not a `preStop` hook, which can only sleep since Kubernetes 1.30.
@@ -22,7 +22,7 @@ const SHUTDOWN_DELAY: &str = "2s";
 
 /// What the pods of a template run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum PodRole {
+pub(crate) enum PodRole {
     /// The first server while it forms the cluster.
     FirstServer,
     /// Every server after that.
@@ -34,7 +34,8 @@ pub(super) enum PodRole {
 }
 
 impl PodRole {
-    fn role(self) -> &'static str {
+    /// Value of the label [`names::ROLE`].
+    pub(crate) fn role(self) -> &'static str {
         match self {
             PodRole::FirstServer | PodRole::Servers => "server",
             PodRole::Clients => "client",
@@ -276,6 +277,6 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
 }
 
 /// Kubernetes would expand `$(`.
-pub(super) fn escaped(argument: &str) -> String {
+fn escaped(argument: &str) -> String {
     argument.replace("$(", "$$(")
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::{Map, Value, json};
 
 use super::pod_template::push;
@@ -73,25 +72,21 @@ fn account(cluster: &ConsulCluster) -> Object {
     Object { kind, value }
 }
 
-/// The ConfigMap with the configuration of the agents.
+/// The ConfigMap that all agents share.
 pub(crate) fn config(cluster: &ConsulCluster) -> Object {
     let kind = Kind::ConfigMap;
     let mut value = kind.object(cluster, &names::config(own_name(cluster)));
     value["data"] = json!({CONFIG_FILE: config_text(cluster)});
-    let live = Settings::of(cluster).live_hash();
-    if !live.is_empty() {
-        let meta = json!({"node_meta": {names::LIVE_SETTINGS: live}});
-        value["data"][names::LIVE_SETTINGS_FILE] = json!(meta.to_string());
+    if let Some(text) = live_settings_text(cluster) {
+        value["data"][names::LIVE_SETTINGS_FILE] = json!(text);
     }
     Object { kind, value }
 }
 
-/// The `spec.config` that the ConfigMap was made from. None if somebody has damaged it.
-pub(crate) fn published_config(map: &ConfigMap) -> Option<Map<String, Value>> {
-    let text = map.data.as_ref()?.get(CONFIG_FILE)?;
-    let mut config: Map<String, Value> = serde_json::from_str(text).ok()?;
-    config.retain(|key, _| key != "domain");
-    Some(config)
+/// The file that puts the hash of the live settings into a node's metadata. None if there are none.
+pub(super) fn live_settings_text(cluster: &ConsulCluster) -> Option<String> {
+    let live = Settings::of(cluster).live_hash();
+    (!live.is_empty()).then(|| json!({"node_meta": {names::LIVE_SETTINGS: live}}).to_string())
 }
 
 /// Key of the configuration file while it is checked. It stands for the content, so a check never reads a former one.

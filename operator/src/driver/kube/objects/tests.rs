@@ -25,6 +25,10 @@ fn cluster(spec: &str) -> ConsulCluster {
     cluster
 }
 
+fn image_check(cluster: &ConsulCluster, image: &str) -> Object {
+    check_job(cluster, image, PodRole::Servers, CheckSize::Small)
+}
+
 fn full() -> ConsulCluster {
     cluster(
         "{servers: 5, clients: 2, clientDaemonSet: true, networkPolicy: true, image: 'example.org/agent:2', imagePullPolicy: Never, \
@@ -91,7 +95,7 @@ fn golden_objects(name: &str, objects: &[Object]) {
     let expected = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         text == expected,
-        "{} differs: a change of a template restarts every server of every cluster. UPDATE_GOLDEN=1 writes it anew.",
+        "{} differs: a change of a revision label restarts every server of every cluster. UPDATE_GOLDEN=1 writes it anew.",
         path.display()
     );
 }
@@ -449,10 +453,18 @@ fn names_that_the_operator_uses_are_refused_in_the_spec() {
         let pod = &set.value["spec"]["template"]["spec"];
         let agent = &pod["containers"][0];
         for name in texts(&agent["env"], "name") {
-            assert!(OPERATOR_VARIABLES.contains(&name.as_str()), "{name}");
+            // The operator leaves this one to a spec that has it.
+            assert!(
+                OPERATOR_VARIABLES.contains(&name.as_str()) || name == "POD_NAMESPACE",
+                "{name}"
+            );
         }
         for name in texts(&pod["volumes"], "name") {
-            assert!(OPERATOR_VOLUMES.contains(&name.as_str()), "{name}");
+            // A new refusal would be a break, so later volumes have a prefix instead.
+            assert!(
+                OPERATOR_VOLUMES.contains(&name.as_str()) || name.starts_with("consul-"),
+                "{name}"
+            );
         }
         for path in texts(&agent["volumeMounts"], "mountPath") {
             let folder = path.rsplit_once('/').unwrap().0;

@@ -3,11 +3,11 @@
 use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
 use serde_json::{Value, json};
 
-use super::pod_template::{PodRole, escaped, template};
+use super::pod_template::{PodRole, template};
 use super::revision::Live;
-use super::{Kind, Object, client_data, names, own_name};
+use super::{Kind, Object, client_data, config_files, names, own_name};
 use crate::crd::{ConsulCluster, Retention, Storage};
-use crate::driver::kube::pod_status;
+use crate::driver::kube::trial;
 
 /// The StatefulSet that forms the cluster: one server with `-bootstrap`. Only created, never
 /// applied.
@@ -16,6 +16,13 @@ pub(crate) fn first_server(cluster: &ConsulCluster, image: &str) -> Object {
     let keep = json!({"whenDeleted": "Retain", "whenScaled": "Retain"});
     let mut object = set(cluster, template, 1, keep);
     revision.label(&mut object.value, None);
+    config_files::mount(
+        &mut object.value,
+        cluster,
+        PodRole::FirstServer,
+        &revision,
+        None,
+    );
     object
 }
 
@@ -46,34 +53,20 @@ pub(crate) fn servers(
         // Also those of an earlier resource, whose StatefulSet was adopted.
         object.value["spec"]["volumeClaimTemplates"] = json!(claims);
     }
-    let live = live.and_then(live_set);
-    let label = revision.label(&mut object.value, live);
+    let existing = live.and_then(live_set);
+    let label = revision.label(&mut object.value, existing);
     if cluster.spec.resources.is_some() {
-        revision.note_resizable(&mut object.value, &label, live);
+        revision.note_resizable(&mut object.value, &label, existing);
     }
-    note_extra_args(&mut object.value, &cluster.spec.extra_args);
+    config_files::mount(
+        &mut object.value,
+        cluster,
+        PodRole::Servers,
+        &revision,
+        existing,
+    );
+    trial::keep(&mut object.value, live);
     (object, label)
-}
-
-/// Notes their position, and not the arguments themselves, which may be secret.
-fn note_extra_args(set: &mut Value, extra: &[String]) {
-    let extra: Vec<_> = extra.iter().map(|arg| json!(escaped(arg))).collect();
-    let all = set["spec"]["template"]["spec"]["containers"][0]["args"].as_array();
-    let all = all.map(Vec::as_slice).unwrap_or_default();
-    let start = (0..all.len()).find(|start| all[*start..].starts_with(&extra));
-    let start = start.unwrap_or_default();
-    let range = format!("{start}..{}", start + extra.len());
-    set["metadata"]["annotations"][names::EXTRA_ARGS] = json!(range);
-}
-
-/// The `spec.extraArgs` that the template was made from. None if an older operator has made it.
-pub(crate) fn extra_args(set: &StatefulSet) -> Option<Vec<String>> {
-    let range = set.metadata.annotations.as_ref()?.get(names::EXTRA_ARGS)?;
-    let (start, end) = range.split_once("..")?;
-    let agent = pod_status::agent_spec(set.spec.as_ref()?.template.spec.as_ref())?;
-    let range = start.parse::<usize>().ok()?..end.parse().ok()?;
-    let extra = agent.args.as_ref()?.get(range)?;
-    Some(extra.iter().map(|arg| arg.replace("$$(", "$(")).collect())
 }
 
 /// Labels of pods that have the configuration of this StatefulSet, apart from the agent's resources.
@@ -98,8 +91,8 @@ fn set(cluster: &ConsulCluster, template: Value, replicas: usize, policy: Value)
         "replicas": replicas,
         "selector": {"matchLabels": names::pods(name, "server")},
         "template": template,
-        // The operator deletes the pods. New pods always get the latest template, so `-bootstrap`
-        // cannot return.
+        // The operator deletes the pods. New pods get the latest template, or in a trial the one before.
+        // Neither has `-bootstrap`.
         "updateStrategy": {"type": "OnDelete"},
         // With `OrderedReady`, pod 1 would wait for pod 0 to be ready, which needs pod 1 once there
         // are two servers.
@@ -162,8 +155,11 @@ pub(crate) fn client_set(
         "revisionHistoryLimit": 0,
     });
     client_data::add_claims(&mut value, cluster);
-    let revision = revision.label(&mut value, live.and_then(live_set));
-    (Object { kind, value }, revision)
+    let existing = live.and_then(live_set);
+    let label = revision.label(&mut value, existing);
+    config_files::mount(&mut value, cluster, PodRole::Clients, &revision, existing);
+    trial::keep(&mut value, live);
+    (Object { kind, value }, label)
 }
 
 /// The DaemonSet of client agents. Kubernetes does its rolling update, because clients hold no
@@ -185,6 +181,7 @@ pub(crate) fn client_daemon(
     });
     let live = live.and_then(|set| Some((&set.metadata, &set.spec.as_ref()?.template)));
     revision.label(&mut value, live);
+    config_files::mount(&mut value, cluster, PodRole::ClientAgents, &revision, live);
     Object { kind, value }
 }
 

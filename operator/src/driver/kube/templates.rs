@@ -1,0 +1,256 @@
+//! Changes the pod templates of the StatefulSets, each time with a [`Trial`]. None of this stops a pod.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use kube::api::Patch;
+use serde_json::json;
+
+use super::api_writes::patch_despite_status;
+use super::diff::holds;
+use super::objects::{self, Kind, Object, replica_count};
+use super::trial::{Gate, Trial};
+use super::{Error, Kube, names, patch_params, pod_status};
+use crate::observe::Observed;
+use crate::plan::{ClusterState, Mode, Slot};
+
+impl Kube {
+    /// The StatefulSet that the spec asks for.
+    pub(super) fn wanted_set(&self, mode: Mode, replicas: usize) -> Result<Object, Error> {
+        let (image, live) = (self.image()?, self.objects.set(mode));
+        if mode == Mode::Client {
+            let (mut set, _) = objects::client_set(&self.cluster, &image, live);
+            set.value["spec"]["replicas"] = json!(replicas);
+            return Ok(set);
+        }
+        let (mut set, _) = objects::servers(&self.cluster, &image, replicas, live);
+        let checked: Vec<_> = self
+            .objects
+            .wanted
+            .iter()
+            .map(|one| one.check.as_str())
+            .collect();
+        set.value["metadata"]["annotations"][names::CHECKED] = json!(checked.join(" "));
+        Ok(set)
+    }
+
+    /// The label that pods should have. That of the template while a change waits for its check.
+    pub(super) fn wanted_revision(&self, mode: Mode) -> &str {
+        match mode {
+            Mode::Server => &self.desired.revision,
+            Mode::Client => &self.desired.client_revision,
+        }
+    }
+
+    /// Whether the wanted revision has yet to be ready in a first pod.
+    pub(super) fn is_untried(&self, mode: Mode, observed: &Observed) -> bool {
+        let wanted = self.wanted_revision(mode);
+        self.objects.set(mode).is_some_and(|set| {
+            Trial::next(set).revision != wanted && !self.is_proven(mode, wanted, observed)
+        })
+    }
+
+    /// Whether an agent works with this revision.
+    fn is_proven(&self, mode: Mode, revision: &str, observed: &Observed) -> bool {
+        let state = ClusterState::new(&self.desired, observed);
+        if mode == Mode::Client {
+            return self.desired.client_slots.iter().any(|slot| {
+                let agent = state.client(slot);
+                agent
+                    .running()
+                    .is_some_and(|pod| pod.revision.starts_with(revision))
+                    && agent.answers.is_some()
+                    && state
+                        .leader
+                        .is_some_and(|leader| leader.answers.sees_alive(&slot.name))
+            });
+        }
+        let pods = || {
+            state
+                .slots()
+                .iter()
+                .filter_map(|slot| Some((slot, state.server(slot).running()?)))
+        };
+        // A pod that has to restart for another reason has a suffix.
+        let has_it = |slot: &Slot| {
+            state
+                .server(slot)
+                .running()
+                .is_some_and(|pod| pod.revision.starts_with(revision))
+        };
+        let others = || pods().filter(|(slot, _)| !has_it(slot));
+        // A sidecar may have kept all pods from being ready before the change, too.
+        let none_is_ready = others().all(|(slot, pod)| pod.unready && state.caught_up(slot));
+        pods().any(|(slot, pod)| {
+            let has_lasted =
+                pod.uptime() >= self.desired.update_policy.min_ready() || others().next().is_none();
+            has_it(slot) && state.caught_up(slot) && has_lasted && (!pod.unready || none_is_ready)
+        })
+    }
+
+    /// Reverts manual changes of a StatefulSet, and gives it the template of the spec.
+    pub(super) async fn apply_template(
+        &mut self,
+        mode: Mode,
+        observed: &Observed,
+    ) -> Result<(), Error> {
+        if self.objects.image_check.is_some() || !self.begin_trial(mode, observed).await? {
+            return Ok(());
+        }
+        let Some(set) = self.objects.set(mode) else {
+            return Ok(());
+        };
+        let object = self.wanted_set(mode, replica_count(set))?;
+        if holds(&serde_json::to_value(set)?, &object.value) {
+            return Ok(());
+        }
+        let stored = self.update_workload(&object, &set.metadata).await?;
+        tracing::info!(
+            cluster = self.name,
+            set = object.name(),
+            "differed from the spec, updated"
+        );
+        self.objects.store_set(mode, stored);
+        self.continue_trial(mode, observed).await
+    }
+
+    /// Closes the gate before the template gets another revision. Returns whether the template may be written now.
+    async fn begin_trial(&mut self, mode: Mode, observed: &Observed) -> Result<bool, Error> {
+        let set = self.objects.set(mode);
+        let Some(set) =
+            set.filter(|set| pod_status::set_revision(set) != self.wanted_revision(mode))
+        else {
+            return Ok(true);
+        };
+        let trial = Trial::next(set);
+        if Trial::of(set).is_none() {
+            if !is_protected(set, observed) || !self.is_untried(mode, observed) {
+                return Ok(true);
+            }
+            match self.pin_revision(set).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(false),
+                Err(error) => {
+                    let Some(refusal) = error.refusal() else {
+                        return Err(error);
+                    };
+                    let note = format!(
+                        "a pod that is deleted before its turn gets the new template, too: {refusal}; let the operator patch statefulsets/status"
+                    );
+                    self.objects.warnings.push(("UnguardedRollout", note));
+                    return Ok(true);
+                }
+            }
+        }
+        self.write_trial(mode, Some(&trial), Gate::Closed).await?;
+        Ok(true)
+    }
+
+    /// Makes the present template `status.currentRevision`, which under `OnDelete` stays the first one, with `-bootstrap`.
+    /// Returns whether the controller has confirmed that.
+    async fn pin_revision(&self, set: &StatefulSet) -> Result<bool, Error> {
+        let Some(status) = set
+            .status
+            .as_ref()
+            .filter(|_| pod_status::is_processed(set))
+        else {
+            return Ok(false);
+        };
+        if status.current_revision == status.update_revision {
+            return Ok(true);
+        }
+        self.check_leadership()?;
+        // The controller may overwrite this from its cache. It has to write the generation again, and so shows what it kept.
+        let patch = json!({
+            "metadata": {"resourceVersion": set.metadata.resource_version},
+            "status": {"currentRevision": status.update_revision, "observedGeneration": 0},
+        });
+        let (api, name) = (self.api::<StatefulSet>(), set.name_any());
+        api.patch_status(&name, &patch_params(), &Patch::Merge(&patch))
+            .await?;
+        Ok(false)
+    }
+
+    /// Ends a trial whose template has been ready or was reverted, and closes the gate after a turn.
+    pub(super) async fn continue_trial(
+        &mut self,
+        mode: Mode,
+        observed: &Observed,
+    ) -> Result<(), Error> {
+        let set = self.objects.set(mode);
+        let Some((set, trial)) = set.zip(set.and_then(Trial::of)) else {
+            return Ok(());
+        };
+        let revision = pod_status::set_revision(set);
+        let is_over = if revision == trial.revision {
+            revision == self.wanted_revision(mode)
+        } else {
+            self.is_proven(mode, &revision, observed)
+        };
+        if is_over || !is_protected(set, observed) {
+            return self.write_trial(mode, None, Gate::Open).await;
+        }
+        let gate = trial.gate(&self.objects, set, Timestamp::now());
+        self.write_trial(mode, Some(&trial), gate).await
+    }
+
+    /// Lets the next pod with this ordinal have the template. The controller may delete the present one then.
+    pub(super) async fn give_turn(&mut self, mode: Mode, ordinal: usize) -> Result<(), Error> {
+        let set = self.objects.set(mode);
+        let Some((set, mut trial)) = set.zip(set.and_then(Trial::of)) else {
+            return Ok(());
+        };
+        let gate = trial.give_turn(&self.objects, set, ordinal, Timestamp::now());
+        self.write_trial(mode, Some(&trial), gate).await
+    }
+
+    async fn write_trial(
+        &mut self,
+        mode: Mode,
+        trial: Option<&Trial>,
+        gate: Gate,
+    ) -> Result<(), Error> {
+        let set = self.objects.set(mode);
+        let Some(set) = set.filter(|set| Trial::of(set).as_ref() != trial || Gate::of(set) != gate)
+        else {
+            return Ok(());
+        };
+        self.check_leadership()?;
+        let note = trial.map(serde_json::to_string).transpose()?;
+        let patch = json!({
+            "metadata": {"annotations": {names::TRIAL: note}},
+            "spec": {"updateStrategy": gate.strategy()},
+        });
+        let stored = patch_despite_status(&self.api(), set, names::MANAGER, patch).await;
+        let stored =
+            stored.map_err(|error| self.about(Kind::StatefulSet, &set.name_any(), error))?;
+        self.objects.store_set(mode, stored);
+        Ok(())
+    }
+
+    /// Sets the number of pods. The template only changes if there is none yet, or it has `-bootstrap`.
+    pub(super) async fn scale(&self, mode: Mode, replicas: usize) -> Result<(), Error> {
+        let live = self.objects.set(mode);
+        if let Some(set) = live.filter(|set| !pod_status::has_bootstrap_template(set)) {
+            let mut patch = json!({"spec": {"replicas": replicas}});
+            if Trial::of(set).is_some() {
+                patch["spec"]["updateStrategy"] = Gate::Closed.strategy();
+            }
+            self.check_leadership()?;
+            let stored = patch_despite_status(&self.api(), set, names::MANAGER, patch).await;
+            return stored
+                .map(drop)
+                .map_err(|error| self.about(Kind::StatefulSet, &set.name_any(), error));
+        }
+        let set = self.wanted_set(mode, replicas)?;
+        self.apply_workload(&set, live.map(|live| &live.metadata))
+            .await
+    }
+}
+
+/// Whether the StatefulSet has pods that should come back with the template they have.
+fn is_protected(set: &StatefulSet, observed: &Observed) -> bool {
+    replica_count(set) > 0
+        && !pod_status::has_bootstrap_template(set)
+        && observed.foreign_volumes.is_none()
+}

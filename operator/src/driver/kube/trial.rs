@@ -1,0 +1,197 @@
+//! The trial of a new pod template: until it has been ready in one pod, all others come back with the one before. Pure.
+//!
+//! The StatefulSet controller enforces that, so it also holds while no operator runs. It creates pods below
+//! `updateStrategy.rollingUpdate.partition` from `status.currentRevision`, and all others from the template.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::objects::{Pools, mounted_files, replica_count};
+use super::observe::KubeObjects;
+use super::{names, pod_status};
+
+/// A partition above every ordinal.
+const CLOSED: usize = 1000;
+
+/// Interval at which a pod that Kubernetes refuses with both templates gets another turn.
+const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
+
+/// The record of a trial, in the annotation [`names::TRIAL`].
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Trial {
+    /// Label of the last revision that was ready.
+    pub revision: String,
+    /// Its image.
+    pub image: Option<String>,
+    /// Its ConfigMap. None if it reads the shared one.
+    pub files: Option<String>,
+    /// Where it advertises the address of a load balancer.
+    pub balancer: Option<Pools>,
+    /// The pod for which the gate was last [`Gate::Open`].
+    turn: Option<Turn>,
+    /// UIDs of failed pods that were recreated with the former revision, by ordinal.
+    recreated: BTreeMap<usize, Option<String>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Turn {
+    ordinal: usize,
+    /// UID of the pod that is replaced. None if there was none.
+    uid: Option<String>,
+    since: Timestamp,
+}
+
+/// Which new pods get the template.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Gate {
+    /// None.
+    Closed,
+    /// The one with this ordinal, which is the highest.
+    Last(usize),
+    /// All. In a trial only until one pod is created: a partition cannot single out a lower ordinal.
+    Open,
+}
+
+impl Gate {
+    pub(super) fn of(set: &StatefulSet) -> Gate {
+        let partition = || {
+            let strategy = set.spec.as_ref()?.update_strategy.as_ref()?;
+            usize::try_from(strategy.rolling_update.as_ref()?.partition?).ok()
+        };
+        match partition() {
+            None => Gate::Open,
+            Some(CLOSED) => Gate::Closed,
+            Some(ordinal) => Gate::Last(ordinal),
+        }
+    }
+
+    /// `updateStrategy`, as a merge patch.
+    pub(super) fn strategy(self) -> Value {
+        let partition = match self {
+            Gate::Open => return json!({"type": "OnDelete", "rollingUpdate": null}),
+            Gate::Closed => CLOSED,
+            Gate::Last(ordinal) => ordinal,
+        };
+        json!({"type": "RollingUpdate", "rollingUpdate": {"partition": partition}})
+    }
+}
+
+impl Trial {
+    /// The trial that the StatefulSet is in.
+    pub(super) fn of(set: &StatefulSet) -> Option<Trial> {
+        serde_json::from_str(set.annotations().get(names::TRIAL)?).ok()
+    }
+
+    /// The trial of the StatefulSet's next template.
+    pub(super) fn next(set: &StatefulSet) -> Trial {
+        if let Some(failed) = Trial::of(set) {
+            return Trial {
+                turn: None,
+                recreated: BTreeMap::new(),
+                ..failed
+            };
+        }
+        let pod = pod_status::template_pod(set);
+        Trial {
+            revision: pod_status::set_revision(set),
+            image: pod_status::agent_image(pod).map(str::to_owned),
+            files: mounted_files(pod).map(str::to_owned),
+            balancer: Pools::of_pod(pod),
+            ..Trial::default()
+        }
+    }
+
+    /// Records that the pod with this ordinal is replaced, and returns the gate for that.
+    pub(super) fn give_turn(
+        &mut self,
+        objects: &KubeObjects,
+        set: &StatefulSet,
+        ordinal: usize,
+        now: Timestamp,
+    ) -> Gate {
+        let (name, revision) = (set.name_any(), pod_status::set_revision(set));
+        let has_template = |pod: &Pod| pod_status::revision(&pod.metadata) == revision;
+        let has_failed = |other: usize| match objects.pod(&name, other) {
+            Some(pod) => has_template(pod) && !pod_status::is_ready(pod),
+            None => Gate::of(set) == Gate::Last(other),
+        };
+        let pod = objects.pod(&name, ordinal);
+        let uid = pod.and_then(Pod::uid);
+        // A template that has failed in one pod only reaches a second one that also fails when it is recreated without it.
+        if pod.is_some_and(|pod| !has_template(pod))
+            && (0..replica_count(set)).any(has_failed)
+            && *self.recreated.entry(ordinal).or_insert(uid.clone()) == uid
+        {
+            return Gate::of(set);
+        }
+        if ordinal + 1 == replica_count(set) {
+            return Gate::Last(ordinal);
+        }
+        self.turn = Some(Turn {
+            ordinal,
+            uid,
+            since: now,
+        });
+        Gate::Open
+    }
+
+    /// The gate between turns. It is never wider than the present one.
+    pub(super) fn gate(&self, objects: &KubeObjects, set: &StatefulSet, now: Timestamp) -> Gate {
+        let is_pending = |turn: &Turn| match objects.pod(&set.name_any(), turn.ordinal) {
+            Some(pod) => {
+                let agent = pod_status::running(pod, now);
+                pod.metadata.uid == turn.uid && agent.stopping && agent.lost.is_empty()
+            }
+            None => {
+                let is_refused =
+                    pod_status::is_processed(set) && objects.pod_refusal(set).is_some();
+                turn.ordinal < replica_count(set) && !is_refused
+            }
+        };
+        match Gate::of(set) {
+            Gate::Last(ordinal) if ordinal + 1 == replica_count(set) => Gate::Last(ordinal),
+            Gate::Open if self.turn.as_ref().is_some_and(is_pending) => Gate::Open,
+            _ => Gate::Closed,
+        }
+    }
+}
+
+/// The revision that a pod counts as having while it does not exist: the former one if a turn could help it.
+pub(super) fn revision_of_missing(
+    objects: &KubeObjects,
+    set: &StatefulSet,
+    now: Timestamp,
+) -> String {
+    let awaits_turn = |trial: &Trial| match Gate::of(set) {
+        Gate::Open => false,
+        Gate::Last(last) => objects
+            .pod(&set.name_any(), last)
+            .and_then(pod_status::agent_address)
+            .is_some(),
+        Gate::Closed => trial
+            .turn
+            .as_ref()
+            .is_none_or(|turn| now.duration_since(turn.since) > RETRY_INTERVAL),
+    };
+    Trial::of(set)
+        .filter(awaits_turn)
+        .map_or_else(|| pod_status::set_revision(set), |trial| trial.revision)
+}
+
+/// Copies the trial of the live StatefulSet into the one that is to be applied.
+pub(super) fn keep(wanted: &mut Value, live: Option<&StatefulSet>) {
+    if let Some(live) = live.filter(|live| Trial::of(live).is_some()) {
+        wanted["metadata"]["annotations"][names::TRIAL] =
+            json!(live.annotations().get(names::TRIAL));
+        if Gate::of(live) != Gate::Open {
+            wanted["spec"]["updateStrategy"] = Gate::of(live).strategy();
+        }
+    }
+}

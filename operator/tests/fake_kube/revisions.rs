@@ -1,0 +1,116 @@
+//! The revisions of a StatefulSet, and the admission of pods.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use serde_json::{Value, json};
+
+use super::World;
+use super::controllers::name;
+
+/// Name of a Secret or PriorityClass that does not exist.
+pub(crate) const MISSING: &str = "missing";
+
+const HASH: &str = "controller-revision-hash";
+
+/// What admission does with pods.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Admission {
+    #[default]
+    Accepts,
+    /// A LimitRange refuses small pods.
+    MinimumCpu,
+    /// A quota has no room for the pod of a check.
+    FullQuota,
+    /// A webhook puts a registry before each image.
+    RewritesImages,
+}
+
+fn update_revision(set: &Value) -> String {
+    let mut template = set["spec"]["template"].clone();
+    template.sort_all_objects();
+    let mut hasher = DefaultHasher::new();
+    template.to_string().hash(&mut hasher);
+    format!("{:x}", hasher.finish())
+}
+
+fn partition(set: &Value) -> Option<u64> {
+    set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_u64()
+}
+
+impl World {
+    /// The pod that the StatefulSet controller would create now.
+    pub(crate) fn next_pod(&self, set: &Value, ordinal: u64) -> Value {
+        let current = set["status"]["currentRevision"].as_str();
+        let (mut pod, revision) =
+            match current.filter(|_| partition(set).is_some_and(|first| ordinal < first)) {
+                Some(current) => (self.revisions[current].clone(), current.to_owned()),
+                None => (set["spec"]["template"].clone(), update_revision(set)),
+            };
+        pod["metadata"]["name"] = json!(format!("{}-{ordinal}", name(set)));
+        pod["metadata"]["labels"][HASH] = json!(revision);
+        let image = &mut pod["spec"]["containers"][0]["image"];
+        if self.admission == Admission::RewritesImages && *image != self.bad_image {
+            *image = json!(format!("mirror/{}", image.as_str().unwrap_or_default()));
+        }
+        pod
+    }
+
+    /// Replaces outdated pods from the partition on, whatever that does to a quorum, and writes the status.
+    pub(super) fn turn_revisions(&mut self, set: &Value, replicas: u64) {
+        let status = &set["status"];
+        let known = status["updateRevision"]
+            .as_str()
+            .filter(|known| self.revisions.get(*known) == Some(&set["spec"]["template"]));
+        let update = known.map_or_else(|| update_revision(set), str::to_owned);
+        self.revisions
+            .entry(update.clone())
+            .or_insert_with(|| set["spec"]["template"].clone());
+        let mut current = status["currentRevision"].as_str().unwrap_or(&update);
+        if let Some(first) = partition(set) {
+            let pod = |ordinal| self.get("pods", &format!("{}-{ordinal}", name(set)));
+            let is_updated = |pod: &Value| pod["metadata"]["labels"][HASH] == update;
+            if (0..replicas).all(|ordinal| {
+                pod(ordinal).is_some_and(|pod| is_updated(pod) && self.is_ready(pod))
+            }) {
+                current = &update;
+            }
+            if let Some(outdated) = (first..replicas)
+                .filter_map(pod)
+                .rfind(|pod| !is_updated(pod))
+                .map(name)
+            {
+                self.terminate(&outdated, false);
+            }
+        }
+        self.edit("statefulsets", &name(set))["status"] = json!({
+            "replicas": replicas,
+            "observedGeneration": set["metadata"]["generation"],
+            "currentRevision": current,
+            "updateRevision": update,
+        });
+    }
+
+    /// Why the API server refuses this pod.
+    pub(super) fn admission_refusal(&self, pod: &Value) -> Option<&'static str> {
+        let spec = &pod["spec"];
+        let is_small = spec["containers"][0]["resources"]["requests"]["cpu"] == "10m";
+        if self.is_openshift && !spec["securityContext"]["runAsUser"].is_null() {
+            Some("unable to validate against any security context constraint: []")
+        } else if spec["priorityClassName"] == MISSING {
+            Some("no PriorityClass with name missing was found")
+        } else if self.admission == Admission::MinimumCpu && is_small {
+            Some("minimum cpu usage per Container is 50m")
+        } else if self.admission == Admission::FullQuota && super::jobs::has_job(pod) {
+            Some("exceeded quota")
+        } else {
+            None
+        }
+    }
+
+    /// Whether this pod would be created, and its agent would start.
+    pub(crate) fn would_start(&self, pod: &Value) -> bool {
+        self.admission_refusal(pod).is_none()
+            && pod["spec"]["containers"][0]["image"] != self.bad_image
+            && self.start_refusal(pod).is_none()
+    }
+}

@@ -1,0 +1,200 @@
+//! No change reaches an agent before its turn.
+
+use operator::cli::{ReplaceArgs, replace_server};
+use serde_json::{Value, json};
+
+use crate::ended;
+use crate::fake_kube::{
+    Admission, BAD_LEVEL, FakeKube, MISSING, PLACE, READ_ONLY, SERVER_KEY, TYPO, World,
+};
+use crate::image_check::{rounds, settle, settled};
+use crate::security::{pods, unprotected};
+
+/// Edits with which no agent starts.
+pub(crate) fn bad_edits() -> [(&'static str, Value); 7] {
+    let from = json!({"secretKeyRef": {"name": MISSING, "key": "a"}});
+    [
+        ("config", json!({TYPO: "DEBUG"})),
+        ("config", json!({"log_level": BAD_LEVEL})),
+        ("config", json!({"log_file": READ_ONLY})),
+        ("extraArgs", json!([format!("-{TYPO}")])),
+        ("env", json!([{"name": "A", "valueFrom": from}])),
+        ("priorityClassName", json!(MISSING)),
+        ("image", json!("bad")),
+    ]
+}
+
+/// Ordinals of the pods that would not come back after a crash of their container, or after their deletion.
+pub(crate) fn endangered(world: &World, set: &str) -> Vec<u64> {
+    let Some(object) = world.get("statefulsets", set) else {
+        return Vec::new();
+    };
+    let is_safe = |ordinal: &u64| {
+        let pod = world.get("pods", &format!("{set}-{ordinal}"));
+        pod.is_none_or(|pod| world.would_start(pod))
+            && world.would_start(&world.next_pod(object, *ordinal))
+    };
+    (0..object["spec"]["replicas"].as_u64().unwrap())
+        .filter(|ordinal| !is_safe(ordinal))
+        .collect()
+}
+
+/// Removes a field from the spec.
+pub(crate) fn revert(world: &mut World, field: &str) {
+    world.change(field, Value::Null);
+    world.edit("consulclusters", PLACE.1)["spec"]
+        .as_object_mut()
+        .unwrap()
+        .remove(field);
+}
+
+/// Runs `replace --delete-volume` for the first servers at once. Returns how many commands passed.
+pub(crate) async fn replace_at_once(platform: &FakeKube, servers: usize) -> usize {
+    platform.world().plugin_runs = true;
+    let commands = (0..servers).map(async |ordinal| {
+        let args = ReplaceArgs {
+            cluster: Some(PLACE.1.to_owned()),
+            server: ordinal.to_string(),
+            delete_volume: true,
+        };
+        replace_server(platform.client(), PLACE.0, &args).await
+    });
+    let results = futures::future::join_all(commands).await;
+    platform.world().plugin_runs = false;
+    results.iter().flatten().count()
+}
+
+fn has_event(platform: &FakeKube, reason: &str) -> bool {
+    platform.world().events.iter().any(|event| event == reason)
+}
+
+#[tokio::test]
+async fn an_unchecked_mistake_reaches_one_server_and_its_revert_repairs_that() {
+    let start = settled(unprotected(3)).await;
+    start.world().admission = Admission::FullQuota;
+    for (field, mistake) in bad_edits() {
+        let (platform, what) = (start.fork(), format!("{field}: {mistake}"));
+        platform.world().change(field, mistake);
+        rounds(&platform, 20).await;
+        assert!(has_event(&platform, "CheckSkipped"), "{what}");
+        assert!(
+            platform.world().condition("Stalled").starts_with("True"),
+            "{what}: {}",
+            platform.why()
+        );
+        assert_eq!(endangered(&platform.world(), "demo-server"), [2], "{what}");
+
+        revert(&mut platform.world(), field);
+        settle(&platform).await;
+        ended(&platform, 3, &what);
+        assert_eq!(pods(&platform)[..2], pods(&start)[..2], "{what}");
+        let world = platform.world();
+        assert_eq!(
+            (world.list("configmaps").count(), world.list("jobs").count()),
+            (2, 0),
+            "{what}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_check_runs_where_a_limit_range_refuses_small_pods() {
+    let platform = settled(unprotected(1)).await;
+    platform.world().admission = Admission::MinimumCpu;
+    platform.world().change("config", json!({TYPO: 1}));
+    rounds(&platform, 10).await;
+    assert!(
+        platform.world().condition("Stalled").contains(TYPO),
+        "{}",
+        platform.why()
+    );
+    assert_eq!(endangered(&platform.world(), "demo-server"), [0; 0]);
+}
+
+#[tokio::test]
+async fn a_key_for_servers_fails_the_check_of_clients_or_reaches_one_of_them() {
+    let mut spec = unprotected(1);
+    spec["clients"] = json!(3);
+    let platform = settled(spec).await;
+    platform.world().change("config", json!({SERVER_KEY: {}}));
+    rounds(&platform, 10).await;
+    assert!(
+        platform
+            .world()
+            .condition("Stalled")
+            .contains("for clients: "),
+        "{}",
+        platform.why()
+    );
+    assert_eq!(endangered(&platform.world(), "demo-client"), [0; 0]);
+
+    platform
+        .world()
+        .change("updatePolicy", json!({"checkImage": false}));
+    rounds(&platform, 30).await;
+    assert_eq!(endangered(&platform.world(), "demo-client"), [2]);
+}
+
+#[tokio::test]
+async fn a_cluster_of_release_0_4_0_is_not_restarted_and_keeps_its_file_in_its_first_rollout() {
+    let platform = settled(unprotected(3)).await;
+    platform.world().forget_revisions();
+    let template = || platform.world().get("statefulsets", "demo-server").unwrap()["spec"].clone();
+    let before = (pods(&platform), template());
+    settle(&platform).await;
+    assert_eq!((pods(&platform), template()), before);
+
+    platform
+        .world()
+        .change("config", json!({"log_file": READ_ONLY}));
+    platform
+        .world()
+        .change("volumes", json!([{"name": "logs", "emptyDir": {}}]));
+    platform.world().change(
+        "volumeMounts",
+        json!([{"name": "logs", "mountPath": READ_ONLY}]),
+    );
+    for _ in 0..60 {
+        rounds(&platform, 1).await;
+        assert_eq!(endangered(&platform.world(), "demo-server"), [0; 0]);
+    }
+    assert_eq!(platform.world().used("log_file"), [READ_ONLY; 3]);
+}
+
+#[tokio::test]
+async fn a_change_repairs_servers_that_no_longer_start_with_the_last_ready_revision() {
+    let start = settled(unprotected(3)).await;
+    for (field, remedy) in [("image", json!("agent:2")), ("openshift", json!(true))] {
+        let platform = start.fork();
+        match field {
+            "image" => platform.world().bad_image = "agent:1".to_owned(),
+            _ => platform.world().is_openshift = true,
+        }
+        (0..3).for_each(|ordinal| {
+            platform
+                .world()
+                .terminate(&format!("demo-server-{ordinal}"), false)
+        });
+        rounds(&platform, 5).await;
+        platform.world().change(field, remedy);
+        settle(&platform).await;
+        ended(&platform, 3, field);
+    }
+}
+
+#[tokio::test]
+async fn an_operator_with_the_permissions_of_release_0_4_0_rolls_out_with_a_warning() {
+    let platform = settled(unprotected(1)).await;
+    platform.world().forbidden = "statefulsets/status";
+    platform.world().change("image", json!("agent:2"));
+    settle(&platform).await;
+    assert!(has_event(&platform, "UnguardedRollout"));
+}
+
+#[tokio::test]
+async fn one_of_three_commands_at_once_deletes_a_volume() {
+    let platform = settled(unprotected(3)).await;
+    assert_eq!(replace_at_once(&platform, 3).await, 1);
+    settle(&platform).await;
+    ended(&platform, 3, "replaced");
+}
