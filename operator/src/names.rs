@@ -52,6 +52,9 @@ pub(crate) const TRIAL: &str = "consulcluster.dev/trial";
 /// Annotation of the servers' StatefulSet: the server that was last admitted to stop.
 pub(crate) const STOP_LOCK: &str = "consulcluster.dev/stop-lock";
 
+/// Annotation of server pods, and of the resource in memory: number of rotations of the management token.
+pub(crate) const TOKEN_SERIAL: &str = "consulcluster.dev/token-serial";
+
 /// Annotation of a pod: hash of the live settings that it was told to load.
 pub(crate) const RELOAD: &str = "consulcluster.dev/reload";
 /// Annotation of an operator's Lease: the namespace that it watches. Empty for all.

@@ -17,6 +17,7 @@ mod gossip_key;
 mod issue;
 mod rebuild;
 mod stages;
+pub(crate) mod token_rotation;
 mod user_secrets;
 
 pub(crate) use agent_acl::AgentAcl;

@@ -27,6 +27,7 @@ mod rollout;
 mod s3;
 mod second_bootstrap;
 mod secure;
+mod token;
 mod tutorial;
 mod volumes;
 mod webhook;

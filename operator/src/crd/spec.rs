@@ -204,8 +204,8 @@ pub struct Acl {
     /// Require a token for requests. Default: true.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// Secret with the management token of the operator, a UUID, under `token`. Default: the
-    /// operator generates a token.
+    /// Secret with the management token, a UUID, under `token`. A new value there replaces the token,
+    /// and restarts the servers one at a time. Default: the operator generates a token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_secret_ref: Option<SecretRef>,
 }

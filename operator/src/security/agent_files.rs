@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-use super::{ClusterSecrets, Stages, federation, has_http, has_https, stages};
+use super::{ClusterSecrets, Stages, federation, has_http, has_https, stages, token_rotation};
 use crate::crd::{ConsulCluster, Stage};
 use crate::names::GRPC_PORT;
 
@@ -49,6 +49,10 @@ pub(crate) fn data(secrets: &ClusterSecrets, server: bool) -> Map<String, Value>
     }
     if server {
         put(TOKEN, &secrets.tokens.management);
+        // For the rebuild of a lost Secret.
+        if let Some(state) = &secrets.tokens.rotation {
+            put(token_rotation::FILE, &json!(state).to_string());
+        }
     }
     for stage in STAGES {
         put(&gossip_file(stage), &gossip(secrets, stage).to_string());

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use super::{Stages, federation};
+use super::{Stages, federation, token_rotation};
 
 /// Annotation with the stages, for example `gossip=Full,tls=Full,acl=Full`. Volume claims have it,
 /// too.
@@ -90,7 +90,9 @@ pub(crate) struct NextCertificates {
 /// Secret IDs of the ACL tokens.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Tokens {
-    /// Management token of the operator and the administrators.
+    /// The operator's own token, and rotations. None in a Secret from before release 0.5.0.
+    pub rotation: Option<token_rotation::State>,
+    /// Management token of the administrators.
     pub management: String,
     /// Token that agents register themselves with.
     pub agent: String,
@@ -131,6 +133,17 @@ impl SecretData<'_> {
     pub(super) fn text(&self, key: &str) -> Result<String, InvalidSecret> {
         let text = self.maybe(key)?;
         text.ok_or_else(|| InvalidSecret(format!("{key} is missing")))
+    }
+
+    /// The parser's error is not used, because it may quote a token.
+    pub(super) fn json<T: serde::de::DeserializeOwned>(
+        &self,
+        key: &str,
+    ) -> Result<Option<T>, InvalidSecret> {
+        let parsed = self.maybe(key)?.map(|text| serde_json::from_str(&text));
+        parsed
+            .transpose()
+            .map_err(|_| InvalidSecret(format!("{key} is damaged")))
     }
 
     pub(super) fn pair(&self, name: &str) -> Result<Option<Pair>, InvalidSecret> {
@@ -180,13 +193,7 @@ impl ClusterSecrets {
             Some(_) => RebuildState::InProgress,
         };
         let since = held.text("gossip.since")?.trim().parse();
-        // The parser's error may quote a token.
-        let state = held
-            .maybe(federation::FILE)?
-            .map(|text| serde_json::from_str(&text));
-        let state = state
-            .transpose()
-            .map_err(|_| InvalidSecret(format!("{} is damaged", federation::FILE)))?;
+
         let secrets = ClusterSecrets {
             stages,
             gossip_key: held.text("gossip.key")?,
@@ -200,6 +207,7 @@ impl ClusterSecrets {
             client: held.pair("client")?,
             next,
             tokens: Tokens {
+                rotation: held.json(token_rotation::FILE)?,
                 management: held.text("token")?,
                 agent: held.text("agent.token")?,
                 dns: held.text("dns.token")?,
@@ -208,7 +216,7 @@ impl ClusterSecrets {
             },
             done: done.collect(),
             rebuild,
-            federation: state.unwrap_or_default(),
+            federation: held.json(federation::FILE)?.unwrap_or_default(),
         };
         secrets.check()?;
         Ok(secrets)
@@ -309,12 +317,16 @@ impl ClusterSecrets {
             );
         }
         let Tokens {
+            rotation,
             management,
             agent,
             dns,
             recovery,
             client_recovery,
         } = &self.tokens;
+        if let Some(state) = rotation {
+            put(token_rotation::FILE.to_owned(), &json!(state).to_string());
+        }
         let since = self.gossip_key_created.to_string();
         let texts = [
             ("gossip.key", &self.gossip_key),

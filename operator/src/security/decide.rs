@@ -7,6 +7,7 @@ use agent_env::Random;
 
 use super::federation::{self, Record, Records};
 use super::gossip_key::{self, KeyOp, Keyring};
+use super::token_rotation::{self, KnownToken, TokenOp};
 use super::{
     ClusterSecrets, RebuildState, Stages, UserSecrets, certificate_rotation, external_agents, next,
     wanted,
@@ -27,6 +28,8 @@ pub(crate) struct Evidence {
     pub outside: BTreeSet<String>,
     /// Whether the tokens for agents and DNS exist. Only observed if ACLs are enabled.
     pub tokens_known: bool,
+    /// The present and former management tokens that exist. None if that is unknown.
+    pub management_tokens: Option<Vec<KnownToken>>,
     /// The gossip keyring. None if it was not needed or could not be read.
     pub keyring: Option<Vec<Keyring>>,
     /// The records of all datacenters. None without a federation, or if they could not be read.
@@ -44,6 +47,8 @@ pub(crate) enum Action {
     Wait(String),
     /// Create the ACL tokens for agents and DNS.
     CreateTokens,
+    /// Change a management token.
+    Token(TokenOp),
     /// Change the gossip keyring.
     Keyring(KeyOp, String),
     /// Tell the operators of other datacenters about this one.
@@ -63,6 +68,11 @@ impl fmt::Display for Action {
             Action::Nothing => f.write_str("everything matches the spec"),
             Action::Wait(what) => write!(f, "waiting for {what}"),
             Action::CreateTokens => f.write_str("creating the ACL tokens for agents and DNS"),
+            Action::Token(op) => f.write_str(match op {
+                TokenOp::Create(_) => "creating a management token",
+                TokenOp::Revoke(_) => "revoking a former management token",
+                TokenOp::Delete(_) => "deleting a former management token",
+            }),
             Action::Publish(_) => {
                 f.write_str("publishing the CAs of this datacenter to the others")
             }
@@ -124,6 +134,7 @@ pub(crate) fn decide(
     }
     certificate_rotation::start(cluster, secrets, user_secrets, evidence.now)
         .or_else(|| federation::publish(cluster, secrets, evidence))
+        .or_else(|| token_rotation::next(cluster, secrets, user_secrets, evidence, random))
         .or(key_wait)
         .or_else(|| {
             gossip_key::start_rotation(cluster, secrets, user_secrets, evidence.now, random)

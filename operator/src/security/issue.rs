@@ -10,7 +10,10 @@ use agent_types::GossipKey;
 
 use super::federation::Export;
 use super::user_secrets::{UserCertificate, UserSecrets};
-use super::{ClusterSecrets, NextCertificates, RebuildState, Stages, Tokens, certificate_name};
+use super::{
+    ClusterSecrets, NextCertificates, RebuildState, Stages, Tokens, certificate_name,
+    token_rotation,
+};
 use crate::crd::{ConsulCluster, TlsMode};
 use crate::names;
 
@@ -49,6 +52,7 @@ pub(crate) fn issue(
         Some(Ok(text)) => Some(text.clone()),
         _ => None,
     };
+    let management = given_text(&user_secrets.management).unwrap_or_else(token);
     Ok(ClusterSecrets {
         stages,
         gossip_key: export
@@ -65,7 +69,12 @@ pub(crate) fn issue(
         client,
         next: None,
         tokens: Tokens {
-            management: given_text(&user_secrets.management).unwrap_or_else(token),
+            rotation: Some(token_rotation::State::new(
+                &management,
+                user_secrets,
+                random,
+            )),
+            management,
             agent: token(),
             dns: token(),
             recovery: token(),

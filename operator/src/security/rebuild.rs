@@ -14,6 +14,7 @@ use super::agent_files::{self, AUTHORITIES, TOKEN};
 use super::cluster_secrets::SecretData;
 use super::{
     ClusterSecrets, Data, InvalidSecret, RebuildState, Stages, Tokens, bundle, federation, issue,
+    token_rotation,
 };
 use crate::crd::{ConsulCluster, Stage};
 use crate::names;
@@ -60,6 +61,9 @@ pub(crate) fn rebuild(
         client,
         next: None,
         tokens: Tokens {
+            rotation: SecretData(servers.data)
+                .json(token_rotation::FILE)
+                .map_err(|why| servers.broken(why))?,
             management,
             agent: servers.token(&server_acl, "agent")?,
             dns: servers.token(&server_acl, "dns")?,

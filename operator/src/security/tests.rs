@@ -132,6 +132,7 @@ impl World {
             expired: Vec::new(),
             outside: self.outside.clone(),
             tokens_known: self.tokens,
+            management_tokens: None,
             keyring: Some(vec![pool]),
             records: None,
             now: self.now,
@@ -188,6 +189,7 @@ impl World {
             Action::Wait(what) => panic!("waits for {what}: {:?}", self.story),
             Action::Publish(_) => panic!("there is no federation"),
             Action::Restart(_) => panic!("there is no DaemonSet"),
+            Action::Token(_) => panic!("the management tokens are unknown"),
             Action::CreateTokens => {
                 self.tokens = true;
                 self.story.push("tokens".into());

@@ -24,6 +24,8 @@ pub(crate) struct ConsulObjects {
 /// Fields with references, and the kind that they refer to.
 const LINKS: [(&str, &str); 2] = [("Policies", "policy"), ("Roles", "role")];
 
+const MANAGEMENT: &str = "global-management";
+
 fn say(status: StatusCode, text: &str) -> Answer {
     (status, text.to_owned())
 }
@@ -67,6 +69,13 @@ impl ConsulObjects {
     /// Whether there is a token with that secret ID.
     pub(crate) fn has_token(&self, secret: &str) -> bool {
         self.acl.values().any(|object| object["SecretID"] == secret)
+    }
+
+    /// Whether that token was created with all permissions, and still has them.
+    pub(crate) fn is_management(&self, secret: &str) -> bool {
+        self.acl
+            .values()
+            .any(|object| object["SecretID"] == secret && object["Policies"][0]["ID"] == MANAGEMENT)
     }
 
     /// Answers a request; None if its path belongs to something else.
@@ -167,7 +176,7 @@ impl ConsulObjects {
             if let Some(links) = object.get_mut(field).and_then(Value::as_array_mut) {
                 links.retain(|link| {
                     let id = link["ID"].as_str().unwrap().to_owned();
-                    self.acl.contains_key(&(of.to_owned(), id))
+                    id == MANAGEMENT || self.acl.contains_key(&(of.to_owned(), id))
                 });
             }
         }
@@ -180,7 +189,8 @@ impl ConsulObjects {
             let links = object.get_mut(field).and_then(Value::as_array_mut);
             for link in links.into_iter().flatten() {
                 let name = link["Name"].as_str().unwrap_or_default().to_owned();
-                let Some(id) = self.id_named(of, &name) else {
+                let built_in = (name == MANAGEMENT).then(|| name.clone());
+                let Some(id) = self.id_named(of, &name).or(built_in) else {
                     return refuse(format!("No such ACL {of} with name {name:?}"));
                 };
                 link["ID"] = json!(id);

@@ -109,7 +109,7 @@ impl World {
         if call.path == "/v1/acl/token/self" {
             return self.consul.has_token(call.token);
         }
-        told == *management || (own && told == *recovery)
+        told == *management || self.consul.is_management(call.token) || (own && told == *recovery)
     }
 
     /// Checks credentials and handles the requests for keys and tokens.

@@ -155,6 +155,43 @@ async fn keys_and_certificates_rotate_on_request_without_restarts() {
 }
 
 #[tokio::test]
+async fn a_replaced_management_token_stays_revoked_after_a_restore_and_an_edit() {
+    let platform = FakeKube::new(json!({"servers": 1}));
+    rest(&platform).await;
+    let token = || platform.world().secret("demo-security", "token").unwrap();
+    annotate(&platform, "consulcluster.dev/rotate-token", "1");
+    rest(&platform).await;
+    let (old, encoded, before) = (
+        token(),
+        cluster_secret(&platform)["token"].take(),
+        pods(&platform),
+    );
+    let snapshot = platform.world().consul.clone();
+    assert!(snapshot.is_management(&old));
+
+    annotate(&platform, "consulcluster.dev/rotate-token", "2");
+    run_until(&platform, "the restart", |step| {
+        matches!(step, Step::ReplaceServer { .. })
+    })
+    .await;
+    let consul = platform.world().consul.clone();
+    assert!(
+        consul.has_token(&old) && !consul.is_management(&old),
+        "a leader would create a deleted one again"
+    );
+    rest(&platform).await;
+    let new = token();
+    assert!(platform.world().consul.is_management(&new));
+    assert_ne!(pods(&platform), before);
+
+    platform.world().consul = snapshot;
+    platform.world().edit("secrets", "demo-security")["data"]["token"] = encoded;
+    rest(&platform).await;
+    assert_eq!(token(), new);
+    assert!(!platform.world().consul.has_token(&old));
+}
+
+#[tokio::test]
 async fn a_recreated_resource_adopts_its_keys_with_its_volumes() {
     let platform = FakeKube::new(json!({"servers": 3}));
     rest(&platform).await;

@@ -45,6 +45,7 @@ impl Task {
                 https: server.credentials.https.clone(),
                 management: Some(token),
                 recovery: None,
+                operator: None,
             });
         }
         self.client_of(server)

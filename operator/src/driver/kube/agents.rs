@@ -26,6 +26,9 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 /// below.
 const CALL_TIME_MAX: Duration = Duration::from_secs(30);
 
+/// Path at which a token reads itself.
+pub(super) const TOKEN_SELF: &str = "/v1/acl/token/self";
+
 /// How agents are reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
@@ -50,6 +53,21 @@ pub struct Target {
     pub credentials: Arc<AgentCredentials>,
 }
 
+impl Target {
+    /// The same agent, with only this token for requests that the servers answer.
+    fn with_token(&self, token: &str) -> Target {
+        let credentials = AgentCredentials {
+            management: Some(token.to_owned()),
+            operator: None,
+            ..(*self.credentials).clone()
+        };
+        Target {
+            credentials: Arc::new(credentials),
+            ..self.clone()
+        }
+    }
+}
+
 /// Certificate authorities and tokens for requests to an agent. `Debug` does not show them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct AgentCredentials {
@@ -58,6 +76,8 @@ pub struct AgentCredentials {
     pub https: Option<(String, String)>,
     /// Token for requests that the servers answer.
     pub management: Option<String>,
+    /// The operator's own token, which is tried before that one. A restored snapshot may lack it.
+    pub operator: Option<String>,
     /// Token for requests that the agent answers itself, even without a leader.
     pub recovery: Option<String>,
 }
@@ -110,6 +130,23 @@ pub struct AgentError {
     pub node: String,
     /// Reason, in the agent's words if it responded.
     pub reason: String,
+    /// Whether the status was 403.
+    pub is_forbidden: bool,
+}
+
+/// An [`AgentError`] without its node.
+struct Failure {
+    reason: String,
+    is_forbidden: bool,
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Self {
+        Failure {
+            reason,
+            is_forbidden: false,
+        }
+    }
 }
 
 /// Client for all agents. Connections are closed after use: steady clusters are queried once a
@@ -212,7 +249,9 @@ impl Agents {
             let said = agent.way.call(target, Method::PUT, &path, body).await?;
             match said.trim() {
                 "true" => Ok(()),
-                _ => Err("the autopilot settings were modified concurrently".to_owned()),
+                _ => Err("the autopilot settings were modified concurrently"
+                    .to_owned()
+                    .into()),
             }
         };
         bounded(target, CALL_TIME_MAX, call).await
@@ -230,14 +269,8 @@ impl Agents {
         body: String,
         token: Option<&str>,
     ) -> Result<String, AgentError> {
-        let mut target = target.clone();
-        if let Some(token) = token {
-            let credentials = AgentCredentials {
-                management: Some(token.to_owned()),
-                ..(*target.credentials).clone()
-            };
-            target.credentials = Arc::new(credentials);
-        }
+        let other = token.filter(|token| Some(*token) != target.credentials.management.as_deref());
+        let target = other.map_or_else(|| target.clone(), |token| target.with_token(token));
         let call = async {
             let way = self.way(&target)?;
             way.call(&target, method, path, body).await
@@ -301,14 +334,20 @@ fn silence(reason: &str) -> String {
 async fn bounded<T>(
     target: &Target,
     limit: Duration,
-    call: impl Future<Output = Result<T, String>>,
+    call: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, AgentError> {
     let told = tokio::time::timeout(limit, call).await;
-    told.unwrap_or_else(|_| Err(format!("no response within {} s", limit.as_secs())))
-        .map_err(|reason| AgentError {
-            node: target.node.clone(),
-            reason,
-        })
+    told.unwrap_or_else(|_| Err(format!("no response within {} s", limit.as_secs()).into()))
+        .map_err(
+            |Failure {
+                 reason,
+                 is_forbidden,
+             }| AgentError {
+                is_forbidden,
+                node: target.node.clone(),
+                reason,
+            },
+        )
 }
 
 /// Connection to one agent.
@@ -324,7 +363,30 @@ impl Way {
         method: Method,
         path: &str,
         body: String,
-    ) -> Result<String, String> {
+    ) -> Result<String, Failure> {
+        let credentials = &target.credentials;
+        if let Some(own) = &credentials.operator
+            && path != TOKEN_SELF
+            && credentials.token(path) == credentials.management.as_deref()
+        {
+            match self
+                .call_once(&target.with_token(own), method.clone(), path, body.clone())
+                .await
+            {
+                Err(failure) if failure.is_forbidden => {}
+                other => return other,
+            }
+        }
+        self.call_once(target, method, path, body).await
+    }
+
+    async fn call_once(
+        &self,
+        target: &Target,
+        method: Method,
+        path: &str,
+        body: String,
+    ) -> Result<String, Failure> {
         match self {
             Way::Direct(client) => {
                 let client = match target.credentials.token(path) {
@@ -335,16 +397,20 @@ impl Way {
                     .request(method, path, body.into())
                     .await
                     .map_err(|e| e.to_string())?;
-                let response = response.success().map_err(|e| e.to_string())?;
+                let is_forbidden = response.status == StatusCode::FORBIDDEN;
+                let response = response.success().map_err(|e| Failure {
+                    reason: e.to_string(),
+                    is_forbidden,
+                })?;
                 Ok(String::from_utf8_lossy(&response.body).into_owned())
             }
             Way::Proxy(client) => {
                 let request = proxy_request(target, method, path, body);
                 let request = request.map_err(|e| e.to_string())?;
-                client
-                    .request_text(request)
-                    .await
-                    .map_err(|e| e.to_string())
+                client.request_text(request).await.map_err(|e| Failure {
+                    reason: e.to_string(),
+                    is_forbidden: matches!(e, kube::Error::Api(status) if status.code == 403),
+                })
             }
         }
     }
@@ -395,7 +461,8 @@ impl Fetch for Asked<'_> {
 
     async fn fetch(&self, path: &str) -> Result<Value, String> {
         let (way, target) = (&self.way, self.target);
-        let text = way.call(target, Method::GET, path, String::new()).await?;
+        let text = way.call(target, Method::GET, path, String::new()).await;
+        let text = text.map_err(|failure| failure.reason)?;
         serde_json::from_str(&text).map_err(|e| e.to_string())
     }
 

@@ -60,6 +60,7 @@ impl Kube {
             // A new secondary datacenter does not know the management token, and these paths need none.
             leader.credentials = Arc::new(AgentCredentials {
                 management: None,
+                operator: None,
                 ..(*leader.credentials).clone()
             });
             found.datacenters = self.datacenters(&leader).await;

@@ -14,7 +14,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::agents::AgentCredentials;
 use super::{Error, Kube, names, pod_status};
-use crate::crd::{ConsulCluster, ConsulClusterStatus, Stage};
+use crate::crd::{ConsulCluster, ConsulClusterStatus, Stage, condition};
 use crate::observe::Observed;
 use crate::plan::ClusterState;
 use crate::security::{
@@ -90,7 +90,15 @@ impl Kube {
             other => other?,
         }
         let (message, requeue_after) = match next {
-            Action::Nothing => (self.user_secrets.problem().or_else(|| self.refused()), None),
+            Action::Nothing => (
+                self.user_secrets
+                    .problem()
+                    .or_else(|| self.refused())
+                    .or_else(|| {
+                        security::token_rotation::unused_reference(&secrets, &self.user_secrets)
+                    }),
+                None,
+            ),
             Action::Wait(_) | Action::Reload(_) | Action::Restart(_) => {
                 (Some(next.to_string()), Some(LATER))
             }
@@ -214,6 +222,11 @@ pub(crate) fn credentials_by_pod(
     cluster: &ConsulCluster,
     secrets: Option<&ClusterSecrets>,
 ) -> impl Fn(&Pod, bool) -> Arc<AgentCredentials> + use<> {
+    // The operator's token is created after that.
+    let is_bootstrapped = cluster
+        .status
+        .as_ref()
+        .is_some_and(|status| condition::is_true(&status.conditions, condition::BOOTSTRAPPED));
     let of = |server: bool, https: bool, full: bool| {
         let tokens = secrets.map(|secrets| &secrets.tokens);
         let authorities = secrets.map(|secrets| secrets.authorities.clone());
@@ -223,6 +236,9 @@ pub(crate) fn credentials_by_pod(
             management: tokens
                 .filter(|_| full)
                 .map(|tokens| tokens.management.clone()),
+            operator: tokens
+                .filter(|_| full && is_bootstrapped)
+                .and_then(|tokens| Some(tokens.rotation.as_ref()?.current.operator.clone())),
             recovery: tokens.filter(|_| full).map(|tokens| match server {
                 true => tokens.recovery.clone(),
                 false => tokens.client_recovery.clone(),

@@ -75,6 +75,7 @@ pub(crate) async fn find_server(
     chosen.ok_or_else(|| {
         Error::Agent(AgentError {
             node: own,
+            is_forbidden: false,
             reason: "no server is ready".to_owned(),
         })
     })

@@ -9,7 +9,10 @@ impl Kube {
     /// What is left of the spec when the servers and clients match it.
     pub fn unfinished(&self) -> Option<Waiting> {
         let stages = security::stages(&self.cluster);
-        if security::next(&self.cluster.spec, stages).is_some() {
+        let rotates = self.secrets.as_ref().is_some_and(|secrets| {
+            security::token_rotation::is_pending(&self.cluster, secrets, &self.user_secrets)
+        });
+        if security::next(&self.cluster.spec, stages).is_some() || rotates {
             return Some(Waiting::Security);
         }
         let awaited = self.awaited.clone().or_else(|| self.daemon_rollout());

@@ -147,6 +147,7 @@ impl World {
             Action::Keyring(KeyOp::Install, key) => self.keys.push(key),
             Action::Keyring(KeyOp::Use, key) => self.keys.sort_by_key(|known| *known != key),
             Action::Keyring(KeyOp::Remove, key) => self.keys.retain(|known| *known != key),
+            Action::Token(_) => panic!("the management tokens are unknown"),
             Action::Nothing | Action::Wait(_) | Action::CreateTokens | Action::Restart(_) => {}
         }
         self.check();

@@ -46,6 +46,7 @@ impl Agents {
             Ok(way) => Ok(Connection { target, way }),
             Err(reason) => Err(AgentError {
                 node: target.node,
+                is_forbidden: false,
                 reason,
             }),
         }
@@ -67,7 +68,7 @@ impl Connection {
         let call = async {
             let (status, body) = self.way.send(&self.target, method, path, body).await?;
             match is_unavailable(status, &body) {
-                true => Err(body),
+                true => Err(body.into()),
                 false => Ok((status, body)),
             }
         };

@@ -1,5 +1,6 @@
 //! Pod templates, for the Pod Security level `restricted`.
 
+use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use super::revision::Revision;
@@ -106,6 +107,13 @@ pub(super) fn unnamed(cluster: &ConsulCluster, image: &str, what: PodRole) -> Va
     let mut template = pods::template(cluster, pod);
     client_data::add_to_template(&mut template, cluster, what);
     external_access::add_to_template(&mut template, cluster, what);
+    if let Some(serial) = cluster
+        .annotations()
+        .get(names::TOKEN_SERIAL)
+        .filter(|_| what.is_server())
+    {
+        template["metadata"]["annotations"][names::TOKEN_SERIAL] = json!(serial);
+    }
     if what.is_server() && defaults::are_noted(&cluster.metadata) {
         template["metadata"]["annotations"][names::DEFAULTS] = json!(defaults::RELEASE);
         let is_set =

@@ -12,6 +12,7 @@ use super::super::{Error, Kube, objects};
 use crate::crd::Stage;
 use crate::observe::Observed;
 use crate::plan::ClusterState;
+use crate::security::token_rotation::TokenOp;
 use crate::security::{self, Action, KeyOp};
 
 /// Names, descriptions and rules of the ACL policies for the agents' tokens.
@@ -69,6 +70,7 @@ impl Kube {
             Action::Nothing | Action::Wait(_) => Ok(()),
             Action::Save(secrets, _) => self.save_secrets(secrets).await,
             Action::CreateTokens => self.create_tokens(observed).await,
+            Action::Token(op) => self.change_token(observed, op).await,
             Action::Publish(record) => self.publish_record(observed, record).await,
             Action::Keyring(op, key) => {
                 let method = match op {
@@ -107,6 +109,36 @@ impl Kube {
         }
     }
 
+    /// The body of the request that creates a management token.
+    fn management_token(&self, secret: &str) -> String {
+        let (owner, datacenter) = (self.owner(), &self.desired.datacenter);
+        let description = format!(
+            "{} {owner} in datacenter {datacenter}",
+            security::OPERATOR_TOKEN
+        );
+        let policies = json!([{"Name": "global-management"}]);
+        json!({"SecretID": secret, "Description": description, "Policies": policies}).to_string()
+    }
+
+    async fn change_token(&self, observed: &Observed, op: &TokenOp) -> Result<(), Error> {
+        let one = |accessor: &str| format!("/v1/acl/token/{}", agent_client::escape_path(accessor));
+        let (method, path, body) = match op {
+            TokenOp::Create(secret) => (
+                Method::PUT,
+                "/v1/acl/token".to_owned(),
+                self.management_token(secret),
+            ),
+            TokenOp::Revoke(accessor) => {
+                let token = json!({"Description": "Revoked management token"});
+                (Method::PUT, one(accessor), token.to_string())
+            }
+            TokenOp::Delete(accessor) => (Method::DELETE, one(accessor), String::new()),
+        };
+        self.call_leader(observed, method, &path, body)
+            .await
+            .map(drop)
+    }
+
     /// Creates the operator's management token in the primary datacenter, with the replication token: a secondary
     /// datacenter creates no initial one. Does nothing without a replication token. Safe to repeat.
     pub async fn create_token_in_primary(&self, observed: &Observed) {
@@ -121,12 +153,10 @@ impl Kube {
         else {
             return;
         };
-        let token = json!({
-            "SecretID": secrets.tokens.management,
-            "Description": format!("{} {}/{} in datacenter {}", security::OPERATOR_TOKEN, self.namespace, self.name, self.desired.datacenter),
-            "Policies": [{"Name": "global-management"}],
-        });
-        let (path, body) = ("/v1/acl/token", token.to_string());
+        let (path, body) = (
+            "/v1/acl/token",
+            self.management_token(&secrets.tokens.management),
+        );
         // It is refused until the replication has started, and once the token exists.
         match self
             .ask_leader(observed, Method::PUT, path, body, Some(&replication))

@@ -11,10 +11,11 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use serde_json::Value;
 
-use super::super::agents::{AgentError, Target, has_expired};
+use super::super::agents::{AgentError, TOKEN_SELF, Target, has_expired};
 use super::super::{Error, Kube, names, pod_status};
 use crate::crd::Stage;
 use crate::observe::{GossipStatus, Observed, tls_files};
+use crate::security::token_rotation::{KnownToken, State};
 use crate::security::{self, ClusterSecrets, Evidence, Keyring};
 
 impl Kube {
@@ -54,13 +55,16 @@ impl Kube {
                 let said = self.ask_leader(
                     observed,
                     Method::GET,
-                    "/v1/acl/token/self",
+                    TOKEN_SELF,
                     String::new(),
                     Some(token),
                 );
                 known &= said.await.is_ok();
             }
             evidence.tokens_known = known;
+        }
+        if secrets.stages.acl == Stage::Full {
+            evidence.management_tokens = self.management_tokens(observed, secrets).boxed().await;
         }
         evidence.records = self.records(observed).boxed().await;
         let awaited =
@@ -77,6 +81,42 @@ impl Kube {
                 pools.and_then(|text| serde_json::from_str::<Vec<Keyring>>(&text).ok());
         }
         evidence
+    }
+
+    /// None if the leader does not say of each token whether it exists.
+    async fn management_tokens(
+        &self,
+        observed: &Observed,
+        secrets: &ClusterSecrets,
+    ) -> Option<Vec<KnownToken>> {
+        let mut known = Vec::new();
+        for secret in secrets
+            .tokens
+            .rotation
+            .as_ref()
+            .map(State::watched)
+            .unwrap_or_default()
+        {
+            let said = self.ask_leader(
+                observed,
+                Method::GET,
+                TOKEN_SELF,
+                String::new(),
+                Some(secret),
+            );
+            let token: Value = match said.await {
+                Err(Error::Agent(error)) if error.is_forbidden => continue,
+                other => serde_json::from_str(&other.ok()?).ok()?,
+            };
+            known.push(KnownToken {
+                secret: agent_types::Secret(secret.clone()),
+                accessor: token["AccessorID"].as_str()?.to_owned(),
+                has_permissions: ["Policies", "Roles"]
+                    .iter()
+                    .any(|links| !token[links][0].is_null()),
+            });
+        }
+        Some(known)
     }
 
     /// There may be thousands of agents in the DaemonSet, so they are only queried during a change.

@@ -82,6 +82,15 @@ impl Kube {
             }
             versions.insert(name, self.secrets_version.clone());
             versions.extend(versions_of(&self.api(), &self.mounted_secrets()).await?);
+            if let Some(state) = secrets
+                .tokens
+                .rotation
+                .as_ref()
+                .filter(|state| state.serial > 0)
+            {
+                let notes = self.cluster.metadata.annotations.get_or_insert_default();
+                notes.insert(names::TOKEN_SERIAL.to_owned(), state.serial.to_string());
+            }
             let security = security_status(secrets);
             let status = self.cluster.status.get_or_insert_default();
             let message = status.security.take().and_then(|before| before.message);
