@@ -57,6 +57,9 @@ pub struct Observed {
     /// Whether the objects of the clients cannot be applied. The planner then ignores the clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub clients_refused: bool,
+    /// Whether the leader forbids the request to transfer its leadership. It also hands over when it is stopped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub transfer_refused: bool,
     /// What is wrong with the addresses that the servers advertise.
     #[serde(default, skip_serializing_if = "Addresses::are_current")]
     pub addresses: Addresses,
@@ -331,6 +334,9 @@ pub struct Answers {
     /// Why it refuses the operator's token for the Raft configuration. Empty if it does not.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub denied: String,
+    /// Why the request for the Raft configuration failed otherwise, for example at a rate limit.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub peers_error: String,
     /// Digest of the certificates that it uses, from `info`. Empty if it has none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub tls_files: String,

@@ -56,8 +56,13 @@ pub(crate) fn status(
         bootstrap_server: before.bootstrap_server.or(reserved),
         servers: count(desired.server_slots.iter().filter(exists).count()),
         ready_servers: count(ready),
-        ready: Some(format!("{ready}/{}", desired.servers)),
-        voters: count(state.voters()),
+        ready: Some(match state.unknown_voters() {
+            Some(_) => format!("?/{}", desired.servers),
+            None => format!("{ready}/{}", desired.servers),
+        }),
+        voters: state
+            .unknown_voters()
+            .map_or(count(state.voters()), |_| before.voters),
         clients: count(members(&state)),
         leader: state.leader.map(|leader| leader.slot.name.clone()),
         version: version(&state),

@@ -568,6 +568,8 @@ fn observed() -> impl Strategy<Value = Observed> {
     );
     all.prop_map(
         |(bootstrap, servers, clients, image_check, hibernation, backup, copy)| Observed {
+            rollout: operator::observe::Rollout::default(),
+            transfer_refused: false,
             expired: Vec::new(),
             foreign_volumes: None,
             safety_snapshot: None,

@@ -57,13 +57,18 @@ pub(super) async fn ask(name: &str, agent: &impl Fetch) -> Result<Answers, Strin
         tracing::debug!(node = name, %found, "a different agent responds at this address");
         return Err(format!("the agent {found} responds at its address"));
     }
-    let (configuration, denied) = match configuration.transpose() {
+    let (configuration, error) = match configuration.transpose() {
         Ok(configuration) => (configuration, None),
-        Err(error) => (None, denial(&error.to_string())),
+        Err(error) => (None, Some(error.to_string())),
     };
     match answers(&own, &members, configuration.as_ref()) {
         Ok(mut answers) => {
-            answers.denied = denied.unwrap_or_default();
+            if let Some(error) = error {
+                match denial(&error) {
+                    Some(words) => answers.denied = words,
+                    None => answers.peers_error = crate::problem::one_line(&error),
+                }
+            }
             let leads = answers.raft.as_ref().map(|raft| raft.role) == Some(RaftRole::Leader);
             if leads {
                 // Stale read: a leader without a quorum would block on a consistent one and then

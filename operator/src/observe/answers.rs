@@ -115,6 +115,7 @@ pub fn answers(
         members: all.into_iter().map(seen).collect(),
         peers: servers.into_iter().map(peer).collect(),
         denied: String::new(),
+        peers_error: String::new(),
         tls_files: tls_files(own),
         live_settings: live_settings(own),
         // A newer agent may write versions that this operator cannot read.

@@ -4,13 +4,14 @@
 use super::cluster_state::{ClusterState, startable};
 use super::heal::start_fails;
 use super::reconfigure::{cannot_stop, outdated};
-use super::safety::{StopMode, may_stop};
+
+use super::healthy::Healthy;
 use super::{Launch, Slot, Stall, Step, Waiting};
 use crate::crd::PauseBefore;
 use crate::observe::{BootstrapState, GossipStatus};
 
 /// Step 1: start one server with `-bootstrap`, only if no server has data of a cluster.
-pub(super) fn form(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn start_first_server(state: &ClusterState<'_>) -> Option<Step> {
     if state
         .slots()
         .iter()
@@ -71,7 +72,7 @@ pub(super) fn form(state: &ClusterState<'_>) -> Option<Step> {
 }
 
 /// Records the cluster ID before anything else depends on it.
-pub(super) fn record(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn record_cluster_id(state: &ClusterState<'_>) -> Option<Step> {
     let cluster = state.cluster?;
     match state.observed.bootstrap {
         BootstrapState::Done(_) => None,
@@ -82,7 +83,7 @@ pub(super) fn record(state: &ClusterState<'_>) -> Option<Step> {
 }
 
 /// Step 2: start all other servers, without `-bootstrap`, as soon as the first one leads.
-pub(super) fn expand(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn start_other_servers(state: &ClusterState<'_>) -> Option<Step> {
     let leader = state.leader?;
     if !state.server(leader.slot).flagged() {
         return None;
@@ -99,7 +100,7 @@ pub(super) fn expand(state: &ClusterState<'_>) -> Option<Step> {
 }
 
 /// Step 5: restart the first server without `-bootstrap` once all others are caught-up voters.
-pub(super) fn rotate(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn restart_first_server(state: &Healthy<'_>) -> Option<Step> {
     let flagged = state
         .desired
         .wanted()
@@ -118,23 +119,15 @@ pub(super) fn rotate(state: &ClusterState<'_>) -> Option<Step> {
     if state.desired.update_policy.pause_before == Some(PauseBefore::Rotating) {
         return Some(Step::Wait(Waiting::PausedBefore(PauseBefore::Rotating)));
     }
-    let leave = state.voters() > 1;
-    let how = if leave {
-        StopMode::Leave
-    } else {
-        StopMode::Stop
-    };
-    Some(match may_stop(state, flagged, how) {
-        Ok(()) => Step::RestartFirstWithoutBootstrap {
-            server: flagged.name.clone(),
-            leave,
-        },
-        Err(why) => cannot_stop(state, flagged, why),
-    })
+    Some(
+        state
+            .restart_first(flagged)
+            .unwrap_or_else(|why| cannot_stop(state, flagged, why)),
+    )
 }
 
 /// Step 6: wait until no gossip member has the tag `bootstrap`.
-pub(super) fn settle(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn await_tag_removal(state: &ClusterState<'_>) -> Option<Step> {
     for slot in state.desired.wanted() {
         let Some(answers) = &state.server(slot).answers else {
             continue;

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::cluster_state::{ClusterState, startable};
+use super::healthy::Healthy;
 use super::{Slot, Step, Waiting};
 use crate::observe::Answers;
 
@@ -72,8 +73,8 @@ pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {
 
 /// Waits until every client is a member, then restarts those with an outdated configuration one at
 /// a time. Those that do not start come first: they may start with the current one.
-pub(super) fn roll(state: &ClusterState<'_>) -> Option<Step> {
-    let leader = state.leader?;
+pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
+    let leader = state.leader();
     let stuck = |slot: &&Slot| {
         let agent = state.client(slot);
         agent.stuck().is_some() && !state.stopping(agent, slot) && outdated(state, slot)

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use uuid::Uuid;
 
-use super::{Desired, Launch, MAX_FAILED_STARTS, Slot};
+use super::{Desired, Launch, MAX_FAILED_STARTS, Slot, Waiting};
 use crate::observe::{
     Agent, Answers, BootstrapState, GossipStatus, Observed, Peer, Process, Raft, RaftData, RaftRole,
 };
@@ -256,6 +256,17 @@ impl<'a> ClusterState<'a> {
             .answers
             .as_ref()
             .map_or("", |answers| answers.node_id.as_str())
+    }
+
+    /// Why the leader does not say who votes.
+    pub fn unknown_voters(&self) -> Option<Waiting> {
+        let Leader { slot, answers, .. } = self.leader?;
+        let server = slot.name.clone();
+        match (answers.denied.clone(), answers.peers_error.clone()) {
+            (error, _) if !error.is_empty() => Some(Waiting::Token { server, error }),
+            (_, error) if !error.is_empty() => Some(Waiting::RaftConfiguration { server, error }),
+            _ => None,
+        }
     }
 
     /// Number of voters in the Raft configuration.

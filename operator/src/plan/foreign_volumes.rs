@@ -10,7 +10,7 @@ use super::{Stall, Step, hash};
 use crate::observe::Agent;
 
 /// Carries out what the spec confirms. Until then, stops all agents and reports the choice.
-pub(super) fn decide(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
     let found = state.observed.foreign_volumes.as_ref()?;
     let from = found.owner.clone();
     let hash = hash(&format!("{from} {}", found.here));

@@ -1,4 +1,4 @@
-//! Brings servers back into the cluster: restart, repair, join, and wait until they are caught up.
+//! Brings servers back into the cluster: restart, repair and join.
 
 use super::cluster_state::{ClusterState, startable};
 use super::reconfigure::{SILENCE_MAX, outdated};
@@ -6,15 +6,9 @@ use super::step::KeepReason;
 use super::{Slot, Stall, Step, Waiting, image_check};
 use crate::observe::{Agent, Process, RaftData};
 
-/// Waits while the leader refuses the operator's token: a configuration that cannot be read is not an empty one.
-pub(super) fn denied(state: &ClusterState<'_>) -> Option<Step> {
-    let leader = state
-        .leader
-        .filter(|leader| !leader.answers.denied.is_empty())?;
-    Some(Step::Wait(Waiting::Token {
-        server: leader.slot.name.clone(),
-        error: leader.answers.denied.clone(),
-    }))
+/// Waits while the leader does not return its Raft configuration: one that cannot be read is not an empty one.
+pub(super) fn await_raft_configuration(state: &ClusterState<'_>) -> Option<Step> {
+    state.unknown_voters().map(Step::Wait)
 }
 
 /// Restarts a server of the cluster whose process is gone, without `-bootstrap`.
@@ -22,7 +16,7 @@ pub(super) fn denied(state: &ClusterState<'_>) -> Option<Step> {
 /// If there is a leader, its configuration says which servers belong to the cluster. Otherwise
 /// every server with data may be needed for a quorum, including one that is no longer in the spec
 /// but still has a vote. So may one under a leader without a quorum, which cannot remove it.
-pub(super) fn dead(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn restart_dead(state: &ClusterState<'_>) -> Option<Step> {
     let is_stopped = |slot: &&Slot| state.votes(slot) && state.server(slot).running().is_none();
     let stopped = state.slots().iter().filter(is_stopped).count();
     let lacks_quorum = stopped * 2 >= state.voters();
@@ -46,7 +40,7 @@ pub(super) fn dead(state: &ClusterState<'_>) -> Option<Step> {
 
 /// Restarts agents whose certificate has expired, servers one at a time. A reload would have to be requested over TLS.
 /// No new connection reaches such a server, so the quorum is not waited for.
-pub(super) fn expired(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn restart_expired(state: &ClusterState<'_>) -> Option<Step> {
     let has_expired = |slot: &&Slot| state.observed.expired.contains(&slot.name);
     let restarts = |slot: &Slot| {
         let agent = state.server(slot);
@@ -70,7 +64,7 @@ pub(super) fn expired(state: &ClusterState<'_>) -> Option<Step> {
 }
 
 /// Moves the data of an accidental second bootstrap server aside, so that it can join this cluster.
-pub(super) fn second_bootstrap(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn repair_second_bootstrap(state: &ClusterState<'_>) -> Option<Step> {
     state.slots().iter().find_map(|slot| {
         let cluster = state.foreign(slot)?;
         kept(state, slot)
@@ -98,7 +92,7 @@ fn kept(state: &ClusterState<'_>, slot: &Slot) -> Option<KeepReason> {
 
 /// Removes the stale peer of a server that lost its data directory. The server is another node now;
 /// the old peer can never vote again and only counts against the quorum.
-pub(super) fn stale_peer(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn remove_stale_peer(state: &ClusterState<'_>) -> Option<Step> {
     let leader = state.leader?;
     state.slots().iter().find_map(|slot| {
         let stale_peer = state.stale_peer(slot)?;
@@ -152,7 +146,7 @@ pub(super) fn join(state: &ClusterState<'_>) -> Option<Step> {
 
 /// Problems that need an administrator. Checked after everything that may heal and before
 /// everything that could weaken the cluster.
-pub(super) fn stalled(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
     for slot in state.slots() {
         let agent = state.server(slot);
         if let (Some(found), Some(expected), Some(kept)) =
@@ -284,78 +278,4 @@ fn data_beyond_spec(state: &ClusterState<'_>) -> Option<Step> {
         // The next odd number: an even one is not allowed.
         count: (last + 1) | 1,
     }))
-}
-
-/// Step 4: every running server responds, votes, has the leader's log and is ready.
-pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
-    let wait = |waiting| Some(Step::Wait(waiting));
-    for slot in state.slots() {
-        if state.stopping(state.server(slot), slot) {
-            return wait(Waiting::Exit(slot.name.clone()));
-        }
-    }
-    let wanted = state.desired.wanted();
-    let running = || {
-        wanted
-            .iter()
-            .filter(|slot| state.server(slot).running().is_some())
-    };
-    if let Some(silent) = running().find(|slot| state.server(slot).answers.is_none()) {
-        return wait(Waiting::Answer(silent.name.clone()));
-    }
-    let Some(leader) = state.leader else {
-        // A server that the spec no longer asks for may still have a vote.
-        let silent = |slot: &&Slot| state.server(slot).is_silent();
-        let silent = state.slots().iter().find(silent);
-        return wait(silent.map_or(Waiting::Leader, |slot| Waiting::Answer(slot.name.clone())));
-    };
-    if let Some(slot) = running().find(|slot| state.peer(slot).is_none()) {
-        return wait(Waiting::Peer(slot.name.clone()));
-    }
-    let missing = |slot: &Slot| {
-        let have = running().filter(|slot| state.votes(slot)).count();
-        Step::Wait(Waiting::Voters {
-            have,
-            want: running().count(),
-            missing: slot.name.clone(),
-        })
-    };
-    if let Some(slot) = running().find(|slot| !state.votes(slot)) {
-        return Some(missing(slot));
-    }
-    // The configuration and `num_peers` are from two requests and must agree.
-    let have = usize::try_from(leader.raft.num_peers)
-        .unwrap_or(usize::MAX)
-        .saturating_add(1);
-    if have != state.voters() {
-        let (want, missing) = (state.voters(), leader.slot.name.clone());
-        return wait(Waiting::Voters {
-            have,
-            want,
-            missing,
-        });
-    }
-    // While a server runs with `-bootstrap`, the others need the last entry: that is the manual's
-    // check.
-    let limit = if state.flagged().is_some() {
-        0
-    } else {
-        state.desired.update_policy.max_lag()
-    };
-    let late = running()
-        .find_map(|slot| Some((slot, state.behind(slot).filter(|behind| *behind > limit)?)));
-    if let Some((slot, behind)) = late {
-        return wait(Waiting::Replication {
-            server: slot.name.clone(),
-            behind,
-        });
-    }
-    if let Some((slot, why)) = running().find_map(|slot| Some((slot, state.unfit(slot)?))) {
-        return wait(Waiting::NotReady {
-            server: slot.name.clone(),
-            reason: why.to_owned(),
-        });
-    }
-    // A server that lost its data is listed as a voter until the leader has replaced its old peer.
-    running().find(|slot| !state.caught_up(slot)).map(missing)
 }

@@ -15,6 +15,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::cluster_state::ClusterState;
+use super::healthy::Healthy;
 use super::{Desired, Slot, Step, Waiting, reload};
 use crate::observe::{Agent, BootstrapState, Hibernation, Observed};
 
@@ -31,7 +32,7 @@ pub(super) fn as_before<'a>(desired: &'a Desired, observed: &Observed) -> Cow<'a
 
 /// Leaves a cluster alone that is stopped or was never started, and completes a stop that has
 /// begun. Before anything that would start or heal a server.
-pub(super) fn rest(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn stay_hibernated(state: &ClusterState<'_>) -> Option<Step> {
     if !state.desired.hibernate {
         return None;
     }
@@ -52,7 +53,7 @@ pub(super) fn rest(state: &ClusterState<'_>) -> Option<Step> {
 ///
 /// That includes settings that need no restart. Servers that refuse one go on with the former one,
 /// but none of them would start again.
-pub(super) fn begin(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn begin(state: &Healthy<'_>) -> Option<Step> {
     if !state.desired.hibernate {
         return None;
     }

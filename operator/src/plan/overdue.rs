@@ -79,7 +79,7 @@ fn overdue_wait(waiting: &Waiting, waited: Duration, observed: &Observed) -> Opt
         | Waiting::ConfigCheck => return None,
         Waiting::Snapshot { problem, .. } if problem.is_empty() => return None,
         Waiting::Snapshot { .. } => 2,
-        Waiting::Token { .. } => 1,
+        Waiting::Token { .. } | Waiting::RaftConfiguration { .. } => 1,
         Waiting::Answer(_)
         | Waiting::Exit(_)
         | Waiting::Hibernation(_)

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use super::cluster_state::{ClusterState, Leader, startable};
+use super::healthy::Healthy;
 use super::hibernation::takes_changes;
-use super::safety::{StopMode, Unsafe, may_stop, settled};
+use super::safety::{StopMode, Unsafe, may_stop};
 use super::{Slot, Stall, Step, Waiting};
 use crate::crd::PauseBefore;
 use crate::observe::{Peer, RaftData, Resize};
@@ -51,8 +52,8 @@ pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Option<Step> {
 
 /// Removes the server with the highest ordinal: it transfers the leadership, leaves, and is removed
 /// from the peers. Dead servers are removed first, because they only count against the quorum.
-pub(super) fn scale_down(state: &ClusterState<'_>) -> Option<Step> {
-    let leader = state.leader?;
+pub(super) fn scale_down(state: &Healthy<'_>) -> Option<Step> {
+    let leader = state.leader();
     let unwanted = state.desired.unwanted();
     let runs = |slot: &&Slot| state.server(slot).running().is_some();
     let dead = unwanted
@@ -74,13 +75,11 @@ pub(super) fn scale_down(state: &ClusterState<'_>) -> Option<Step> {
             leader: leader.slot.name.clone(),
         });
     }
-    if let Err(why) = may_stop(state, slot, StopMode::Leave) {
-        return Some(cannot_stop(state, slot, why));
+    match state.remove(slot) {
+        Err(why) => Some(cannot_stop(state, slot, why)),
+        Ok(_) if leader.slot == slot => transfer_leadership(state, leader),
+        Ok(step) => Some(step),
     }
-    if leader.slot == slot {
-        return transfer_leadership(state, leader);
-    }
-    Some(Step::RemoveServer { server })
 }
 
 /// The wait for a server that may not stop, or the stall if a surplus server does not start. Only the highest ordinal
@@ -96,8 +95,7 @@ pub(super) fn cannot_stop(state: &ClusterState<'_>, slot: &Slot, why: Unsafe) ->
 
 /// Starts the missing server with the lowest ordinal and waits until it is a voter before the next
 /// one.
-pub(super) fn scale_up(state: &ClusterState<'_>) -> Option<Step> {
-    state.leader?;
+pub(super) fn scale_up(state: &Healthy<'_>) -> Option<Step> {
     let slot = state
         .desired
         .wanted()
@@ -112,8 +110,8 @@ pub(super) fn scale_up(state: &ClusterState<'_>) -> Option<Step> {
 
 /// Gives running servers changed resources, one at a time and the leader last. Nobody stops, so this
 /// depends on no quorum and no image. A server that cannot get them this way restarts in [`roll`].
-pub(super) fn resize(state: &ClusterState<'_>) -> Option<Step> {
-    let leader = state.leader?;
+pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
+    let leader = state.leader();
     let progress = |slot: &Slot| state.server(slot).running()?.resize.as_ref();
     let all = state.desired.wanted().iter().rev();
     let all = all.filter(|slot| outdated(state, slot));
@@ -136,13 +134,13 @@ pub(super) fn resize(state: &ClusterState<'_>) -> Option<Step> {
 
 /// Rolling update: followers from the highest ordinal down, the leader last, after a leadership
 /// transfer. An untried revision starts at the highest ordinal, even if that server leads.
-pub(super) fn roll(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     if state.observed.image_check.is_some() && !state.desired.hibernate {
         // Every server would have to restart a second time for the image. Before a hibernation they
         // restart all the same. Otherwise all would wake with a configuration that none has tried.
         return None;
     }
-    let leader = state.leader?;
+    let leader = state.leader();
     let is_untried = state.observed.rollout.untried_by_servers;
     let is_unready = |slot: &Slot| {
         state
@@ -157,9 +155,10 @@ pub(super) fn roll(state: &ClusterState<'_>) -> Option<Step> {
     if let Some(wait) = paused(state, PauseBefore::Updating) {
         return Some(wait);
     }
-    if let Err(why) = may_stop(state, slot, StopMode::Stop).and_then(|()| settled(state, slot)) {
-        return Some(Step::Wait(Waiting::Unsafe(why)));
-    }
+    let step = match state.replace(slot) {
+        Ok(step) => step,
+        Err(why) => return Some(Step::Wait(Waiting::Unsafe(why))),
+    };
     let mut wanted = state.desired.wanted().iter();
     if let Some(first) =
         wanted.find(|slot| is_untried && !outdated(state, slot) && is_unready(slot))
@@ -169,18 +168,16 @@ pub(super) fn roll(state: &ClusterState<'_>) -> Option<Step> {
             reason: "a container of its changed pod is not ready".to_owned(),
         }));
     }
-    if leader.slot == slot && state.voters() > 1 {
+    if leader.slot == slot && state.voters() > 1 && !state.observed.transfer_refused {
         return transfer_leadership(state, leader);
     }
-    Some(Step::ReplaceServer {
-        server: slot.name.clone(),
-    })
+    Some(step)
 }
 
 /// Autopilot must not remove servers below a majority of the desired number. This only matters once
 /// servers are lost, so everything else comes first.
-pub(super) fn min_quorum(state: &ClusterState<'_>) -> Option<Step> {
-    let leader = state.leader?;
+pub(super) fn set_min_quorum(state: &Healthy<'_>) -> Option<Step> {
+    let leader = state.leader();
     let set = leader.answers.min_quorum?;
     (set != state.desired.min_quorum).then(|| Step::SetMinQuorum {
         leader: leader.slot.name.clone(),
@@ -190,7 +187,7 @@ pub(super) fn min_quorum(state: &ClusterState<'_>) -> Option<Step> {
 
 /// A voter that is not a server of this resource. Somebody let it join, and only an administrator
 /// knows why.
-pub(super) fn unknown_voter(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn report_unknown_voter(state: &ClusterState<'_>) -> Option<Step> {
     let known = |peer: &Peer| {
         state
             .slots()

@@ -15,6 +15,9 @@ pub struct Refusal {
     /// What cannot be applied, if an object is the cause.
     #[serde(default)]
     pub objects: Option<RefusedObjects>,
+    /// Whether an agent answered with 403.
+    #[serde(default)]
+    pub is_forbidden: bool,
 }
 
 /// The Kubernetes objects that cannot be applied.
@@ -27,9 +30,9 @@ pub enum RefusedObjects {
     Others,
 }
 
-/// Most steps that are planned from one observation: the first one, and one after each of the three
+/// Most steps that are planned from one observation: the first one, and one after each of the four
 /// kinds of refusal.
-pub const STEPS_PER_OBSERVATION_MAX: usize = 4;
+pub const STEPS_PER_OBSERVATION_MAX: usize = 5;
 
 /// The observation with what follows from the refusal of `step`; `None` if no other step can take
 /// its place.
@@ -42,6 +45,9 @@ pub fn after_refusal(observed: &Observed, step: &Step, refusal: &Refusal) -> Opt
         }
         // What Kubernetes refuses for one server, it refuses for all. They restart instead.
         (Step::Resize { .. }, Some(RefusedObjects::Others)) => next.forget_resizes(),
+        (Step::TransferLeader { .. }, _) if refusal.is_forbidden && !observed.transfer_refused => {
+            next.transfer_refused = true
+        }
         _ => return None,
     }
     Some(next)

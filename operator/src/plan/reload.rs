@@ -22,7 +22,16 @@ pub(super) fn reload(state: &ClusterState<'_>) -> Option<Step> {
     })
 }
 
-/// The same for the servers alone.
+/// A reload stops nobody, so it need not wait for a healthy cluster: somebody may have changed the log level to find
+/// out what is wrong.
+pub(super) fn instead_of_waiting(state: &ClusterState<'_>, step: Step) -> Step {
+    match step {
+        Step::Wait(_) => reload(state).unwrap_or(step),
+        _ => step,
+    }
+}
+
+/// As [`reload`], for the servers alone.
 pub(super) fn reload_server(state: &ClusterState<'_>) -> Option<Step> {
     let mut servers = state.desired.wanted().iter().rev();
     let server = servers.find(|slot| {

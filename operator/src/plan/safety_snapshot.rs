@@ -1,12 +1,12 @@
 //! A snapshot is taken before the first server changes to another image or is removed.
 
-use super::cluster_state::ClusterState;
+use super::healthy::Healthy;
 use super::{Slot, Stall, Step, Waiting, reconfigure, reload};
 use crate::observe::{SafetySnapshot, SafetySnapshotState};
 
 /// Takes the place of the step that would begin the change. So it comes after every repair, after
 /// `updatePolicy.pauseBefore`, and when the snapshot misses the fewest writes.
-pub(super) fn take(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn take(state: &Healthy<'_>) -> Option<Step> {
     let SafetySnapshot {
         name,
         state: progress,
@@ -25,7 +25,7 @@ pub(super) fn take(state: &ClusterState<'_>) -> Option<Step> {
 }
 
 /// Whether the next step acts on a healthy server. The removal of one that is dead or silent is a repair.
-fn begins_change(state: &ClusterState<'_>) -> bool {
+fn begins_change(state: &Healthy<'_>) -> bool {
     let is_silent = |slot: &Slot| {
         let agent = state.server(slot);
         agent.is_silent()

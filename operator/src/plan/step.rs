@@ -292,6 +292,13 @@ pub enum Waiting {
         /// Its answer.
         error: String,
     },
+    /// The request for the leader's Raft configuration fails for another reason.
+    RaftConfiguration {
+        /// Node name of the leader.
+        server: String,
+        /// The error.
+        error: String,
+    },
     /// A member still has the tag `bootstrap` in gossip.
     FlagInGossip {
         /// Node name of the member.

@@ -232,9 +232,10 @@ fn available(state: &ClusterState<'_>) -> ConditionValue {
     let Some(leader) = state.leader else {
         return no("NoLeader", format!("there is no leader{impaired}"));
     };
-    if !leader.answers.denied.is_empty() {
-        let (server, error) = (leader.slot.name.clone(), leader.answers.denied.clone());
-        return unknown("TokenRefused", Waiting::Token { server, error }.to_string());
+    match state.unknown_voters() {
+        Some(why @ Waiting::Token { .. }) => return unknown("TokenRefused", why.to_string()),
+        Some(why) => return unknown("NoAnswer", why.to_string()),
+        None => {}
     }
     // Also counts voters that are about to stop or trail a little: they still accept writes. A new
     // voter may not know its cluster yet when it is queried before the leader.

@@ -566,6 +566,9 @@ impl World {
             );
             return refuse(StatusCode::SERVICE_UNAVAILABLE, &why);
         }
+        if let Some((_, status)) = self.refused_path.filter(|(path, _)| *path == call.path) {
+            return refuse(status, status.as_str());
+        }
         if let Some(answer) = self.protection(&pod, call) {
             return answer;
         }

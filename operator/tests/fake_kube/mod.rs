@@ -96,6 +96,8 @@ pub(crate) struct World {
     /// Whether pods must not choose their user, as on OpenShift.
     pub(crate) is_openshift: bool,
     pub(crate) admission: Admission,
+    /// A path that agents answer with this status.
+    pub(crate) refused_path: Option<(&'static str, http::StatusCode)>,
     /// Whether a command of the plugin runs, which may delete a volume.
     pub(crate) plugin_runs: bool,
     /// Templates that the StatefulSets have had, by their hash.
@@ -179,6 +181,7 @@ impl FakeKube {
             is_openshift: false,
             admission: Admission::Accepts,
             plugin_runs: false,
+            refused_path: None,
             revisions: BTreeMap::new(),
             volumes_grow: true,
             resizing: Resizing::InPlace,

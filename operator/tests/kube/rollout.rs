@@ -1,5 +1,6 @@
 //! No change reaches an agent before its turn.
 
+use http::StatusCode;
 use operator::cli::{ReplaceArgs, replace_server};
 use serde_json::{Value, json};
 
@@ -197,4 +198,31 @@ async fn one_of_three_commands_at_once_deletes_a_volume() {
     assert_eq!(replace_at_once(&platform, 3).await, 1);
     settle(&platform).await;
     ended(&platform, 3, "replaced");
+}
+
+#[tokio::test]
+async fn a_leader_that_forbids_the_transfer_is_evicted() {
+    let platform = settled(unprotected(3)).await;
+    platform.world().refused_path =
+        Some(("/v1/operator/raft/transfer-leader", StatusCode::FORBIDDEN));
+    platform.world().change("image", json!("agent:2"));
+    settle(&platform).await;
+    ended(&platform, 3, "without a transfer");
+}
+
+#[tokio::test]
+async fn voters_are_unknown_at_a_rate_limit_and_no_server_is_replaced() {
+    let platform = settled(unprotected(3)).await;
+    platform.world().refused_path = Some((
+        "/v1/operator/raft/configuration",
+        StatusCode::TOO_MANY_REQUESTS,
+    ));
+    rounds(&platform, 1).await;
+    let said = platform.world().condition("Available");
+    assert!(
+        said.starts_with("Unknown") && said.contains("429"),
+        "{said}"
+    );
+    assert_eq!(platform.world().cluster()["status"]["voters"], 3);
+    assert_eq!(replace_at_once(&platform, 1).await, 0);
 }

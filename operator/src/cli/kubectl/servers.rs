@@ -170,6 +170,9 @@ fn check_replaceable(
     slot: &Slot,
     loses_data: bool,
 ) -> anyhow::Result<()> {
+    if let Some(why) = state.unknown_voters() {
+        bail!("{why}");
+    }
     if let Some(flagged) = state.flagged() {
         bail!(
             "{} still runs with -bootstrap: wait until the cluster is Ready",

@@ -124,6 +124,7 @@ impl Error {
     pub fn for_planner(&self, failures: u32) -> Option<Refusal> {
         self.is_reported(failures).then(|| Refusal {
             error: self.to_string(),
+            is_forbidden: matches!(self, Error::Agent(error) if error.is_forbidden),
             objects: match self {
                 Error::Impossible(problem) if problem.blocks.servers() => {
                     Some(RefusedObjects::OfServers)

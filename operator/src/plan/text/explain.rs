@@ -119,6 +119,9 @@ fn wait(waiting: &Waiting) -> &'static str {
         }
         Waiting::NotReady { .. } => "a server is ready only while it can take part in a write",
         Waiting::Token { .. } => "a rejected token does not prove that the quorum is lost",
+        Waiting::RaftConfiguration { .. } => {
+            "a failed request does not prove that there are no voters"
+        }
         Waiting::Exit(_) => "one server is taken down at a time",
         Waiting::FlagInGossip { .. } => {
             "the bootstrap is complete when no agent sees the bootstrap tag"

@@ -25,6 +25,9 @@ impl Waiting {
             Waiting::Token { .. } => {
                 "delete the pod of the leader, because the next leader creates the token of Secret NAME-security, or store a valid management token under its key \"token\"; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary"
             }
+            Waiting::RaftConfiguration { .. } => {
+                "raise or remove the limit or the blocked endpoint that the error names"
+            }
             Waiting::Answer(_) => {
                 "inspect its pod with kubectl describe pod, and check that no NetworkPolicy blocks the operator"
             }
@@ -83,6 +86,10 @@ impl Display for Waiting {
             Waiting::Token { server, error } => {
                 write!(f, "{server} does not accept the operator's token: {error}")
             }
+            Waiting::RaftConfiguration { server, error } => write!(
+                f,
+                "{server} does not return its Raft configuration: {error}"
+            ),
             Waiting::Exit(agent) => write!(f, "{agent} is stopping"),
             Waiting::FlagInGossip { server, seen_by } => {
                 write!(
