@@ -57,6 +57,20 @@ pub(crate) fn field<'a>(block: &'a Value, name: &str) -> Option<&'a Value> {
     }
 }
 
+/// Whether agents with the new spec would encrypt gossip at once, and so be cut off from those with the former one.
+pub(crate) fn splits_gossip(before: &ConsulClusterSpec, now: &ConsulClusterSpec) -> bool {
+    let last = |spec, key| {
+        configurations(spec)
+            .iter()
+            .rev()
+            .find_map(|config| field(config, key).cloned())
+    };
+    let has_key = |spec| last(spec, "encrypt").is_some_and(|key| key != "");
+    let is_off = |key| last(now, key) == Some(Value::Bool(false));
+    let is_staged = is_off("encrypt_verify_incoming") && is_off("encrypt_verify_outgoing");
+    before.servers > 1 && !has_key(before) && has_key(now) && !is_staged
+}
+
 /// Path at which all agents serve the web interface. None if the spec does not turn it on.
 pub(crate) fn web_interface(spec: &ConsulClusterSpec) -> Option<String> {
     let flags = ["-ui", "--ui", "-ui=true", "--ui=true"];
@@ -86,6 +100,15 @@ pub(crate) fn web_interface(spec: &ConsulClusterSpec) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_gossip_key_can_only_be_added_in_stages() {
+        let spec = |config: Value| serde_json::from_value(json!({"config": config})).unwrap();
+        let staged = json!({"encrypt": "k", "encrypt_verify_incoming": false, "encrypt_verify_outgoing": false});
+        let [plain, staged, full] = [json!({}), staged, json!({"encrypt": "k"})].map(spec);
+        assert!(splits_gossip(&plain, &full));
+        assert!(!splits_gossip(&plain, &staged) && !splits_gossip(&staged, &full));
+    }
 
     #[test]
     fn the_quota_joins_the_other_limits() {

@@ -17,6 +17,7 @@ mod lenient;
 mod manifest;
 mod mesh;
 mod pods;
+mod quantity;
 mod service;
 mod snapshot;
 mod spec;
@@ -53,6 +54,7 @@ pub use mesh::Mesh;
 pub use pods::{
     ClientPods, JobPods, KubernetesObject, OPERATOR_FOLDER, OPERATOR_VARIABLES, OPERATOR_VOLUMES,
 };
+pub(crate) use quantity::quantity;
 pub use service::{Dns, ServiceOptions, ServiceType, TrafficPolicy};
 pub use snapshot::{
     ConsulRestore, ConsulRestoreSpec, ConsulRestoreStatus, ConsulSnapshot, ConsulSnapshotSchedule,
@@ -148,6 +150,8 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     printcolumn(name = "Version", type_ = "string", json_path = ".status.version"),
     printcolumn(name = "Available", type_ = "string", json_path = ".status.conditions[?(@.type==\"Available\")].status", description = "Whether writes are accepted"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Quota", type_ = "string", json_path = ".status.conditions[?(@.type==\"WithinQuota\")].reason", description = "StateFull if writes that add data are refused"),
+    printcolumn(name = "Observed", type_ = "date", json_path = ".status.observedTime", description = "Age of this status. Above 15 minutes, no operator is running"),
     printcolumn(name = "Cluster-ID", type_ = "string", json_path = ".status.clusterID", priority = 1),
     printcolumn(name = "Flagged", type_ = "string", json_path = ".status.flagged", priority = 1, description = "Server that runs with -bootstrap"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
@@ -336,6 +340,11 @@ pub struct ConsulClusterSpec {
     #[schemars(length(max = 32), inner(length(max = 256)))]
     #[x_kube(validation = Rule::new(extra_args_rule()).message(Message::Message(extra_args_message())))]
     pub extra_args: Vec<String>,
+
+    /// Replace `$(NAME)` in `extraArgs` with that variable of `env`, for a setting from a Secret or with the
+    /// address of the node. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expand_extra_args: bool,
 
     /// Additional environment variables of all agents, with the fields of
     /// `pod.spec.containers.env`. At most 64. Variables that the operator sets are rejected. A change

@@ -73,6 +73,7 @@ pub(crate) fn template(cluster: &ConsulCluster, pod: Pod) -> Value {
         config: _,
         state_quota: _,
         extra_args: _,
+        expand_extra_args: _,
         gossip: _,
         tls: _,
         acl: _,

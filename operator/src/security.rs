@@ -27,7 +27,7 @@ pub(crate) use cluster_secrets::{
 };
 pub(crate) use decide::{Action, Evidence, decide, decide_at_rest, decide_renewal};
 pub(crate) use gossip_key::{KeyOp, Keyring, is_key_requested, rotation_in_progress};
-pub(crate) use issue::{issue, issues_certificates};
+pub(crate) use issue::{issue, issues_certificates, reissue};
 pub(crate) use rebuild::rebuild;
 pub(crate) use stages::{Stages, next, wanted};
 pub(crate) use user_secrets::{Data, UserSecrets, names as user_secret_names};

@@ -11,7 +11,7 @@ use crate::crd::{
 };
 use crate::observe::{BootstrapState, GossipStatus, Observed, RaftRole};
 use crate::plan::{ClusterState, Desired, Slot, Step, Waiting};
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 
 /// The status for this observation and step.
 ///
@@ -83,12 +83,13 @@ pub(crate) fn status(
         selector: before.selector,
         catalog_sync: before.catalog_sync,
         operator: before.operator,
+        observed_time: before.observed_time,
         conditions,
     }
 }
 
 /// Adds the condition that lists what is impossible. While that is not known, the last one stays.
-/// The other conditions do not depend on it: the cluster serves as before.
+/// The cluster serves as before, but is not ready while the API server refuses a part of its spec.
 pub(crate) fn add_problems(
     status: &mut ConsulClusterStatus,
     before: Option<&ConsulClusterStatus>,
@@ -114,6 +115,16 @@ pub(crate) fn add_problems(
         );
         steady.message.clone_from(&message);
         status.message = Some(message);
+    }
+    if let Some(refused) = problems
+        .iter()
+        .find(|problem| problem.kind == ProblemKind::Refused)
+        && let Some(ready) = status
+            .conditions
+            .iter_mut()
+            .find(|c| c.type_ == condition::READY && c.status == "True")
+    {
+        *ready = conditions::not_ready(refused, before, now, status.observed_generation);
     }
     status.conditions.push(found);
 }

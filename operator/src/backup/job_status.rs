@@ -111,6 +111,9 @@ pub(crate) fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatu
         let why = match summary.or_else(stuck) {
             Some(summary) if is_late(job) => format!("{LATE}; {summary}"),
             Some(summary) => summary,
+            None if is_late(job) => format!(
+                "{LATE} without an error from the agent: check that the pod reaches the storage and the servers, or raise timeLimitSeconds"
+            ),
             None => platform,
         };
         return JobStatus::Failed { uid, why };

@@ -19,7 +19,8 @@ use super::job_status::{JobStatus, POD_PROBLEM};
 use super::location::Location;
 use super::{Summary, conditions, not_ready_for_jobs, once, snapshot};
 use crate::crd::{
-    ConsulCluster, ConsulRestore, ConsulRestoreStatus, ConsulSnapshot, JobPhase, RestoreSource,
+    ConsulCluster, ConsulRestore, ConsulRestoreStatus, ConsulSnapshot, JobPhase, Phase,
+    RestoreSource,
 };
 use crate::problem::Problem;
 
@@ -27,6 +28,11 @@ use crate::problem::Problem;
 const AGAIN: Duration = Duration::from_secs(5);
 /// Delay between the steps that start the Job.
 const SOON: Duration = Duration::from_millis(100);
+
+/// Memory that a server needs for a restore, as a multiple of the snapshot's size. Data that compresses well needs more.
+const MEMORY_FACTOR: i128 = 5;
+
+const NOT_ENOUGH_MEMORY: &str = "NotEnoughMemory";
 
 /// Input of the decision.
 pub(crate) struct Input<'a> {
@@ -237,6 +243,9 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> (Summary, JobA
         );
         return waits("NoImage", text);
     };
+    if let Some(why) = lacks_memory(input, cluster, status) {
+        return waits(NOT_ENOUGH_MEMORY, why);
+    }
     status.location = Some(location.location());
     let request = JobRequest {
         job_owner: job_owner(input.restore),
@@ -261,6 +270,37 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> (Summary, JobA
         JobAction::CreateSuspended(job::job(&request)),
         SOON,
     )
+}
+
+/// Why the servers would run out of memory. Only a ConsulSnapshot has a known size.
+fn lacks_memory(
+    input: &Input<'_>,
+    cluster: &ConsulCluster,
+    status: &ConsulRestoreStatus,
+) -> Option<String> {
+    let needed = i128::from(input.snapshot?.status.as_ref()?.size_bytes?) * MEMORY_FACTOR;
+    if let Some(limit) = cluster
+        .spec
+        .memory_limit_bytes()
+        .filter(|limit| *limit < needed)
+    {
+        let (needed, limit) = ((needed >> 20) + 1, limit >> 20);
+        return Some(format!(
+            "the servers need at least {needed}Mi of memory for this snapshot, and their limit is {limit}Mi: raise it in spec.resources of the cluster"
+        ));
+    }
+    let servers = cluster.status.as_ref()?;
+    let is_changing = servers.observed_generation != cluster.metadata.generation
+        || matches!(
+            servers.phase,
+            Some(Phase::Updating | Phase::Stalled | Phase::Paused)
+        );
+    let has_waited = status
+        .conditions
+        .iter()
+        .any(|one| one.reason == NOT_ENOUGH_MEMORY);
+    (has_waited && is_changing)
+        .then(|| "the servers do not have their new memory limit yet".to_owned())
 }
 
 /// The name of a restore into the same cluster that has started since this one was started, or else created.
@@ -349,5 +389,42 @@ fn after_recorded(
             JobAction::Nothing,
             AGAIN,
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_that_is_too_large_for_the_servers_names_the_memory_that_it_needs() {
+        let spec = json!({"cluster": "c", "source": {"snapshot": "s"}});
+        let restore = ConsulRestore::new("r", from_value(spec).unwrap());
+        let spec = json!({"cluster": "c", "destination": {}});
+        let mut snapshot = ConsulSnapshot::new("s", from_value(spec).unwrap());
+        snapshot.status.get_or_insert_default().size_bytes = Some(99_000_000);
+        let input = Input {
+            restore: &restore,
+            cluster: None,
+            foreign_service: None,
+            snapshot: Some(&snapshot),
+            started: &[],
+            others: &[],
+            job: JobStatus::Absent,
+            image: None,
+            now: Timestamp::UNIX_EPOCH,
+        };
+        let with_limit = |memory: &str| {
+            let spec = json!({"resources": {"limits": {"memory": memory}}});
+            lacks_memory(
+                &input,
+                &ConsulCluster::new("c", from_value(spec).unwrap()),
+                &ConsulRestoreStatus::default(),
+            )
+        };
+        assert!(with_limit("400Mi").unwrap().contains("at least 473Mi"));
+        assert_eq!(with_limit("473Mi"), None);
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Resource as _;
 
@@ -16,6 +17,9 @@ use crate::observe::Observed;
 use crate::plan::{
     FederationCheck, STEPS_PER_OBSERVATION_MAX, Stall, Step, Waiting, after_refusal, overdue,
 };
+
+/// Age at which a full reconcile writes an unchanged status. A steady cluster has one every ten minutes.
+const STATUS_AGE_MAX: Duration = Duration::from_secs(180);
 
 /// The last step of a reconcile.
 struct Attempt {
@@ -168,8 +172,15 @@ fn report<'a>(
         for event in news {
             worker.publish(&reference, &event).await;
         }
-        let changed = is_changed(stored.as_ref(), &status);
+        let now = Timestamp::now();
+        let is_old = match &status.observed_time {
+            Some(at) => now.duration_since(at.0).unsigned_abs() > STATUS_AGE_MAX,
+            // An older CRD drops the field.
+            None => status.operator.as_ref() != Some(&worker.identity),
+        };
+        let changed = is_old || is_changed(stored.as_ref(), &status);
         if changed {
+            status.observed_time = Some(Time(now));
             status.operator = Some(worker.identity.clone());
             driver.write_status(status.clone()).await?;
             worker

@@ -24,7 +24,7 @@ use super::SecretRef;
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Index", type_ = "integer", json_path = ".status.index"),
     printcolumn(name = "Size", type_ = "integer", json_path = ".status.sizeBytes"),
-    printcolumn(name = "Taken", type_ = "date", json_path = ".status.completionTime"),
+    printcolumn(name = "Taken", type_ = "date", json_path = ".status.conditions[?(@.reason==\"Verified\")].lastTransitionTime"),
     printcolumn(name = "Location", type_ = "string", json_path = ".status.location", priority = 1),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
     validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters, because the file name contains it")

@@ -157,6 +157,11 @@ pub struct Tls {
         regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$")
     )]
     pub cluster_domain: Option<String>,
+    /// Additional DNS names in the servers' certificate that the operator issues, such as `consul.example.com`
+    /// or `*.example.com`. At most 16. A new name replaces the certificates without a restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(max = 253), regex(pattern = DNS_NAME_PATTERN)))]
+    pub certificate_names: Vec<String>,
     /// Disable HTTP on port 8500 when TLS is fully enabled, so that agents only serve HTTPS on port
     /// 8501. Default: true.
     #[serde(default = "yes")]
@@ -176,10 +181,15 @@ impl Default for Tls {
             client_secret_ref: None,
             https_only: true,
             cluster_domain: None,
+            certificate_names: Vec::new(),
             certificate_days: default_certificate_days(),
         }
     }
 }
+
+/// A DNS name. TLS clients accept a wildcard only before two or more labels.
+const DNS_NAME_PATTERN: &str =
+    r"^((\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.)+)?[a-z]([-a-z0-9]{0,61}[a-z0-9])?$";
 
 fn default_certificate_days() -> i32 {
     365
@@ -236,7 +246,7 @@ pub struct UpdatePolicy {
     /// Pause before this kind of step until the field is removed. Default: no pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_before: Option<PauseBefore>,
-    /// Check a new image, `config` or `extraArgs` with a short Job before any agent gets it: the image must be
+    /// Check a new image, configuration or pod with a short Job before any agent gets it: the image must be
     /// pullable, accept the configuration, and support the cluster's data format. Default: true.
     // No `bool` with a default: the API server would add it to every resource, and operators of
     // release 0.1.0 refuse fields that they do not know.

@@ -34,8 +34,10 @@ mod revisions;
 mod safety_snapshot;
 mod security;
 mod services;
+mod spec_warnings;
 pub(crate) mod steady_check;
 pub(crate) mod stop_lock;
+mod storage_class;
 mod targets;
 mod templates;
 mod trial;
@@ -234,9 +236,14 @@ impl Kube {
         let pods = status.members.iter().filter(|member| member.pod.is_some());
         status.servers = i32::try_from(pods.count()).unwrap_or(i32::MAX);
         status.selector = Some(names::pod_selector(&self.name, "server"));
-        if let Some(killed) = self.out_of_memory(now).next() {
-            add_to_reconciling(&mut status, &killed);
-            status.message = status.message.map(|text| format!("{text}; {killed}"));
+        let warnings = spec_warnings::all(&self.cluster, self.secrets.as_ref());
+        for note in self
+            .out_of_memory(now)
+            .take(1)
+            .chain(warnings.into_iter().map(|(_, note)| note))
+        {
+            add_to_reconciling(&mut status, &note);
+            status.message = status.message.map(|text| format!("{text}; {note}"));
         }
         if let Step::Reload { .. } = step {
             let text = "the kubelet updates the mounted files within a minute or two";
@@ -325,9 +332,12 @@ impl Kube {
     /// operator restarts nothing, else the operator's default. Until the servers are back from a
     /// hibernation, nothing is started with it.
     fn image(&self) -> Result<String, Error> {
-        let live = || {
-            let set = self.objects.servers.as_ref()?;
-            Trial::next(set).image
+        let live = || match &self.objects.servers {
+            Some(set) => Trial::next(set).image,
+            None => self
+                .orphans()
+                .find_map(|(_, pod)| pod_status::agent_image(pod.spec.as_ref()))
+                .map(str::to_owned),
         };
         let wanted = self.cluster.spec.image.clone();
         let image = wanted

@@ -82,6 +82,20 @@ pub(crate) fn arguments(cluster: &ConsulCluster) -> Vec<String> {
         .collect()
 }
 
+/// The settings in the servers' files of the current stages. They override `spec.config`.
+pub(crate) fn settings(cluster: &ConsulCluster, secrets: &ClusterSecrets) -> Vec<Value> {
+    let stages = secrets.stages;
+    let files = [
+        (stages.gossip, gossip(secrets, stages.gossip)),
+        (stages.tls, tls(stages.tls, has_http(cluster), true)),
+        (stages.acl, acl(secrets, stages.acl, true)),
+    ];
+    files
+        .into_iter()
+        .filter_map(|(stage, file)| (stage > Stage::Disabled).then_some(file))
+        .collect()
+}
+
 /// Arguments of the agents of a secondary datacenter. The primary needs none.
 pub(crate) fn federation_arguments(cluster: &ConsulCluster, server: bool) -> Vec<String> {
     let Some(primary) = cluster.spec.secondary_of() else {

@@ -45,7 +45,7 @@ pub(super) fn start(
                 "spec.tls.clusterDomain changed"
             }
             (None, None) if !issue::has_external_names(cluster, &secrets.server.cert) => {
-                "spec.externalAccess.certificateNames changed"
+                "certificateNames changed"
             }
             (None, None) => return None,
         };

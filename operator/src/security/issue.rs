@@ -119,6 +119,35 @@ pub(super) fn certificates(
     })
 }
 
+/// The Secret of an earlier cluster with new certificates, if its own are for another datacenter or domain.
+///
+/// # Errors
+/// As for [`issue`].
+pub(crate) fn reissue(
+    cluster: &ConsulCluster,
+    user_secrets: &UserSecrets,
+    earlier: &ClusterSecrets,
+) -> Result<Option<ClusterSecrets>, String> {
+    if agent_client::tls::pem::has_dns_name(&earlier.server.cert, &certificate_name(cluster, true))
+    {
+        return Ok(None);
+    }
+    let NextCertificates {
+        authorities,
+        signer,
+        server,
+        client,
+    } = certificates(cluster, user_secrets, earlier.signer.as_ref())?;
+    Ok(Some(ClusterSecrets {
+        authorities,
+        signer,
+        server,
+        client,
+        next: None,
+        ..earlier.clone()
+    }))
+}
+
 fn authority(cluster: &ConsulCluster) -> Result<Pair, String> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
@@ -144,10 +173,17 @@ pub(super) fn has_cluster_domain(cluster: &ConsulCluster, certificate: &str) -> 
     agent_client::tls::pem::has_dns_name(certificate, &wanted)
 }
 
-/// The addresses and the DNS names in `spec.externalAccess.certificateNames`.
+/// The addresses and the DNS names in `certificateNames` of `spec.externalAccess` and `spec.tls`.
 fn external_names(cluster: &ConsulCluster) -> (Vec<IpAddr>, Vec<String>) {
     let access = cluster.spec.external_access.iter();
-    let names = access.flat_map(|access| &access.certificate_names);
+    let own = cluster
+        .spec
+        .tls
+        .iter()
+        .flat_map(|tls| &tls.certificate_names);
+    let names = access
+        .flat_map(|access| &access.certificate_names)
+        .chain(own);
     let ips = names.clone().filter_map(|name| name.parse().ok());
     let dns = names.filter(|name| name.parse::<IpAddr>().is_err() && !name.contains(':'));
     (ips.collect(), dns.cloned().collect())
@@ -157,7 +193,8 @@ fn external_names(cluster: &ConsulCluster) -> (Vec<IpAddr>, Vec<String>) {
 pub(super) fn has_external_names(cluster: &ConsulCluster, certificate: &str) -> bool {
     let (ips, dns) = external_names(cluster);
     let mut names = ips.iter().map(IpAddr::to_string).chain(dns);
-    names.all(|name| agent_client::tls::pem::has_dns_name(certificate, &name))
+    // No listed name has an underscore, so only the wildcard matches one.
+    names.all(|name| agent_client::tls::pem::has_dns_name(certificate, &name.replace('*', "_")))
 }
 
 /// All servers share one certificate, and so do all clients, because pods come and go.

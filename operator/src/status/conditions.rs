@@ -142,6 +142,22 @@ pub(super) fn objects_applied(
     to_condition(condition::OBJECTS_APPLIED, said, before, now, generation)
 }
 
+/// The condition `Ready` of a cluster that only lacks this object.
+pub(super) fn not_ready(
+    problem: &Problem,
+    before: &[Condition],
+    now: Timestamp,
+    generation: Option<i64>,
+) -> Condition {
+    to_condition(
+        condition::READY,
+        no(problem.kind.reason(), problem.to_string()),
+        before,
+        now,
+        generation,
+    )
+}
+
 /// The first condition that is not `True` decides.
 fn ready(step: &Step, needed: [&ConditionValue; 4]) -> ConditionValue {
     for said in needed {

@@ -32,6 +32,7 @@ mod scaling;
 mod security;
 mod services;
 mod simulation;
+mod spec;
 
 use std::cell::Cell;
 

@@ -95,7 +95,8 @@ fn end_state(platform: &FakeKube) -> Value {
             _ => {}
         }
     }
-    const OTHER_EVERY_TIME: [&str; 15] = [
+    const OTHER_EVERY_TIME: [&str; 16] = [
+        "observedTime",
         "currentRevision",
         "consulcluster.dev/stop-lock",
         "managedFields",

@@ -259,13 +259,19 @@ async fn an_object_that_a_policy_forbids_holds_up_nothing_else() {
     platform.world().change("networkPolicy", json!(true));
     platform.world().change("servers", json!(5));
     settle(&platform).await;
-    ended(&platform, 5, "scaled");
-    serves(&platform);
+    assert_eq!(platform.world().agents.voters_anywhere(), 5);
+    assert!(
+        platform
+            .world()
+            .condition("Ready")
+            .starts_with("False Refused: NetworkPolicy")
+    );
     let said = problems(&platform);
     let start = "False Refused: NetworkPolicy demo-server: the API server rejected it: admission";
     assert!(said.starts_with(start), "{said}");
     platform.world().forbidden = "";
     settle(&platform).await;
+    serves(&platform);
     assert!(problems(&platform).starts_with("True AllApplied"));
 }
 

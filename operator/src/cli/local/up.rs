@@ -11,7 +11,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::progress::Progress;
 use super::{copy, down, locate, snapshot};
-use crate::agent_config::web_interface;
+use crate::agent_config::{splits_gossip, web_interface};
 use crate::crd::{ConsulCluster, ConsulClusterStatus, warnings, warnings_local};
 use crate::driver::Driver;
 use crate::driver::local::cluster_dir::ClusterDir;
@@ -194,7 +194,7 @@ impl Up {
         }
         let found = process::find(cluster_dir.path(), program.file_name().unwrap_or_default());
         if let (Some(before), false) = (&state.cluster, found.is_empty()) {
-            check_tokens(before, &cluster)?;
+            check_rolling_change(before, &cluster)?;
         }
         let fresh = state.base.is_none() && found.is_empty();
         let known = locate::base(&state, &found);
@@ -440,7 +440,7 @@ impl Up {
     fn reload_file(&mut self, path: &Path) {
         let read = read_cluster(path).and_then(|cluster| {
             check_change(self.local.cluster(), &cluster)?;
-            check_tokens(self.local.cluster(), &cluster)?;
+            check_rolling_change(self.local.cluster(), &cluster)?;
             Ok(cluster)
         });
         match read {
@@ -551,8 +551,13 @@ fn read_cluster(path: &Path) -> Result<ConsulCluster> {
     }
 }
 
-/// Checks that running agents will answer the operator while they are replaced.
-fn check_tokens(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
+/// Checks that running agents will answer the operator, and each other, while they are replaced.
+fn check_rolling_change(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
+    if splits_gossip(&before.spec, &now.spec) {
+        bail!(
+            "spec.config.encrypt: a restarted server could not gossip with the running ones; run `operator local down` first, or add the key with encrypt_verify_incoming and encrypt_verify_outgoing set to false"
+        );
+    }
     Ok(Tokens::check_change(&before.spec, &now.spec)?)
 }
 

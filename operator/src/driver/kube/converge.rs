@@ -354,6 +354,9 @@ impl Kube {
         let servers = (bootstrapped || !is_flagged) && !blocks().any(Blocks::servers);
         let clients = !blocks().any(Blocks::clients);
         let mut attempts = Attempts::default();
+        if servers {
+            attempts.note(Box::pin(self.follow_storage_class(observed)).await)?;
+        }
         for (mode, may_change) in [(Mode::Server, servers), (Mode::Client, clients)] {
             if may_change {
                 attempts.note(Box::pin(self.apply_template(mode, observed)).await)?;

@@ -57,6 +57,8 @@ pub(super) struct KubeObjects {
     pub warnings: Vec<(&'static str, String)>,
     /// The DaemonSet of client agents, if the spec asks for one.
     pub daemon_set: Option<DaemonSet>,
+    /// Why one of its pods is pending.
+    pub daemon_problem: Option<String>,
     /// Pods that copy the data of another cluster.
     pub copies: Vec<Pod>,
     /// State of that copy.

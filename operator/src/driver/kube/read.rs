@@ -11,8 +11,11 @@ use kube::{Api, ResourceExt as _};
 
 use super::objects::{Kind, replica_count};
 use super::observe::{self, KubeObjects};
-use super::{Error, Kube, data_copy, image_check, names};
+use super::{Error, Kube, data_copy, image_check, names, pod_status};
 use crate::problem::{Blocks, Problem};
+
+/// Number of pods of the DaemonSet that are read to find out why they are pending. There may be thousands.
+const PENDING_PODS_MAX: u32 = 10;
 
 /// Events with these fields. They only explain what is seen elsewhere, so the operator can do
 /// without the permission to list them.
@@ -75,6 +78,18 @@ impl Kube {
         else {
             return Ok(None);
         };
+        if status.number_ready < status.desired_number_scheduled {
+            let labels = names::pod_selector(&self.name, "client-agent");
+            let pending = ListParams::default()
+                .labels(&labels)
+                .fields("status.phase=Pending")
+                .limit(PENDING_PODS_MAX);
+            let pods = self.api::<Pod>().list(&pending).await?;
+            self.objects.daemon_problem = pods.iter().find_map(|pod| {
+                let problem = pod_status::start_problem(pod, Timestamp::now())?;
+                Some(format!("{} does not start: {problem}", pod.name_any()))
+            });
+        }
         if status.current_number_scheduled >= status.desired_number_scheduled {
             return Ok(None);
         }

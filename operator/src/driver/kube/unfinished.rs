@@ -34,8 +34,14 @@ impl Kube {
         });
         let updated = status.updated_number_scheduled.unwrap_or(0);
         let name = names::client_agent(&self.name);
+        let cause = self
+            .objects
+            .daemon_problem
+            .as_ref()
+            .map(|why| format!("; {why}"))
+            .unwrap_or_default();
         (!was_ready || ready == 0).then(|| {
-            format!("{ready} of {wanted} agents of DaemonSet {name} are ready, and {updated} are up to date")
+            format!("{ready} of {wanted} agents of DaemonSet {name} are ready, and {updated} are up to date{cause}")
         })
     }
 }

@@ -8,10 +8,9 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::diff::quantity;
 use super::names;
 use super::observe::KubeObjects;
-use crate::crd::ConsulCluster;
+use crate::crd::{ConsulCluster, quantity};
 use crate::problem::Problem;
 
 /// Time that a storage driver gets to enlarge a volume.

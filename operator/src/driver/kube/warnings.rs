@@ -5,7 +5,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
 use super::events::ClusterEvent;
-use super::{Kube, defaults, names, pod_status};
+use super::{Kube, defaults, names, pod_status, spec_warnings};
 
 /// How long a kill for memory is reported. Kubernetes keeps Events as long.
 const OUT_OF_MEMORY_AGE_MAX: SignedDuration = SignedDuration::from_hours(1);
@@ -24,6 +24,7 @@ impl Kube {
         kills
             .chain(starves)
             .chain(former)
+            .chain(spec_warnings::all(&self.cluster, self.secrets.as_ref()))
             .chain(self.objects.warnings.iter().cloned())
             .map(event)
             .collect()

@@ -280,7 +280,13 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
     args.extend(agent_files::arguments(cluster));
     args.extend(agent_files::federation_arguments(cluster, what.is_server()));
     args.extend(agent_files::mesh_argument(cluster));
-    args.extend(spec.extra_args.iter().map(|arg| escaped(arg)));
+    args.extend(spec.extra_args.iter().map(|arg| {
+        if spec.expand_extra_args {
+            arg.clone()
+        } else {
+            escaped(arg)
+        }
+    }));
     args
 }
 

@@ -204,6 +204,12 @@ impl Kube {
 
     /// Creates the Secret of a cluster that is about to be formed, unless it exists.
     pub(in super::super) async fn create_initial_secrets(&mut self) -> Result<(), Error> {
+        if let Some(earlier) = &self.secrets
+            && let Some(secrets) = security::reissue(&self.cluster, &self.user_secrets, earlier)
+                .map_err(Error::Incomplete)?
+        {
+            return self.save_secrets(&secrets).await;
+        }
         let stages = Stages::initial(&self.cluster.spec);
         if self.secrets.is_some() || stages == Stages::default() {
             return Ok(());

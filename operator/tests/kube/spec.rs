@@ -1,0 +1,85 @@
+//! Every part of the spec takes effect, or is named in a warning.
+
+use agent_client::tls::pem::has_dns_name;
+use serde_json::json;
+
+use crate::fake_kube::FakeKube;
+use crate::image_check::{rounds, settled};
+use crate::security::rest;
+
+fn is_certified(platform: &FakeKube, name: &str) -> bool {
+    has_dns_name(
+        &platform
+            .world()
+            .secret("demo-server-secure", "cert.pem")
+            .unwrap(),
+        name,
+    )
+}
+
+#[tokio::test]
+async fn settings_without_their_expected_effect_are_named() {
+    let start = settled(json!({"servers": 3, "resources": {"limits": {"memory": "128Mi"}}})).await;
+    let apart = |label: &str| {
+        let term =
+            json!({"topologyKey": "zone", "labelSelector": {"matchLabels": {label: "server"}}});
+        json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}})
+    };
+    let policy = |policy: &str| json!({"acl": {"default_policy": policy}});
+    let writers = |range: &str| json!({"http_config": {"allow_write_http_from": [range]}});
+    for (field, wrong, right, named) in [
+        (
+            "config",
+            policy("allow"),
+            policy("deny"),
+            "spec.config.acl.default_policy",
+        ),
+        (
+            "config",
+            writers("127.0.0.0/8"),
+            writers("10.0.0.0/8"),
+            "allow_write_http_from",
+        ),
+        (
+            "affinity",
+            apart("component"),
+            apart("consulcluster.dev/role"),
+            "podAntiAffinity",
+        ),
+        ("stateQuota", json!("2Gi"), json!("16Mi"), "spec.stateQuota"),
+    ] {
+        for (value, is_named) in [(wrong, true), (right, false)] {
+            let platform = start.fork();
+            platform.world().change(field, value);
+            rounds(&platform, 1).await;
+            let message = platform.world().cluster()["status"]["message"].to_string();
+            assert_eq!(message.contains(named), is_named, "{named}: {message}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_certificate_follows_its_names_and_the_datacenter_of_a_new_cluster() {
+    let platform = settled(json!({"servers": 1})).await;
+    platform
+        .world()
+        .change("tls", json!({"certificateNames": ["*.example.com"]}));
+    rest(&platform).await;
+    assert!(is_certified(&platform, "consul.example.com"));
+
+    let secret = platform.world().remove("secrets", "demo-security").unwrap();
+    let next = FakeKube::new(json!({"servers": 1, "datacenter": "east"}));
+    next.world().store("secrets", "demo-security", secret);
+    rounds(&next, 2).await;
+    assert!(is_certified(&next, "server.east.consul"));
+}
+
+#[tokio::test]
+async fn an_old_status_is_written_again() {
+    let platform = settled(json!({"servers": 1})).await;
+    rest(&platform).await;
+    let old = json!("2020-01-01T00:00:00Z");
+    platform.world().edit("consulclusters", "demo")["status"]["observedTime"] = old.clone();
+    rounds(&platform, 1).await;
+    assert_ne!(platform.world().cluster()["status"]["observedTime"], old);
+}
