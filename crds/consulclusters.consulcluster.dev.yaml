@@ -39,6 +39,14 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: StateFull if writes that add data are refused
+      jsonPath: .status.conditions[?(@.type=="WithinQuota")].reason
+      name: Quota
+      type: string
+    - description: Age of this status. Above 15 minutes, no operator is running
+      jsonPath: .status.observedTime
+      name: Observed
+      type: date
     - jsonPath: .status.clusterID
       name: Cluster-ID
       priority: 1
@@ -72,8 +80,8 @@ spec:
                     type: boolean
                   tokenSecretRef:
                     description: |-
-                      Secret with the management token of the operator, a UUID, under `token`. Default: the
-                      operator generates a token.
+                      Secret with the management token, a UUID, under `token`. A new value there replaces the token,
+                      and restarts the servers one at a time. Default: the operator generates a token.
                     nullable: true
                     properties:
                       key:
@@ -1279,6 +1287,11 @@ spec:
                   Store the data of a single server in an emptyDir volume, which is deleted with the pod.
                   Default: false. Only allowed with `servers: 1`. Cannot change.
                 type: boolean
+              expandExtraArgs:
+                description: |-
+                  Replace `$(NAME)` in `extraArgs` with that variable of `env`, for a setting from a Secret or with the
+                  address of the node. Default: false.
+                type: boolean
               externalAccess:
                 description: |-
                   External addresses of the servers, for virtual machines and other datacenters that have no route
@@ -2016,6 +2029,16 @@ spec:
                     maximum: 3650.0
                     minimum: 1.0
                     type: integer
+                  certificateNames:
+                    description: |-
+                      Additional DNS names in the servers' certificate that the operator issues, such as `consul.example.com`
+                      or `*.example.com`. At most 16. A new name replaces the certificates without a restart.
+                    items:
+                      maxLength: 253
+                      pattern: ^((\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.)+)?[a-z]([-a-z0-9]{0,61}[a-z0-9])?$
+                      type: string
+                    maxItems: 16
+                    type: array
                   clientSecretRef:
                     description: |-
                       Secret with `ca.crt`, `tls.crt` and `tls.key` of the client agents. Required for mode
@@ -2202,7 +2225,7 @@ spec:
                 properties:
                   checkImage:
                     description: |-
-                      Check a new image, `config` or `extraArgs` with a short Job before any agent gets it: the image must be
+                      Check a new image, configuration or pod with a short Job before any agent gets it: the image must be
                       pullable, accept the configuration, and support the cluster's data format. Default: true.
                     nullable: true
                     type: boolean
@@ -2665,6 +2688,11 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              observedTime:
+                description: When the operator last wrote this status. A running operator does so at least every 15 minutes.
+                format: date-time
+                nullable: true
+                type: string
               operator:
                 description: The pod of the operator that last changed this status.
                 maxLength: 1024

@@ -26,7 +26,7 @@ spec:
     - jsonPath: .status.sizeBytes
       name: Size
       type: integer
-    - jsonPath: .status.completionTime
+    - jsonPath: .status.conditions[?(@.reason=="Verified")].lastTransitionTime
       name: Taken
       type: date
     - jsonPath: .status.location

@@ -1127,6 +1127,14 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: StateFull if writes that add data are refused
+      jsonPath: .status.conditions[?(@.type=="WithinQuota")].reason
+      name: Quota
+      type: string
+    - description: Age of this status. Above 15 minutes, no operator is running
+      jsonPath: .status.observedTime
+      name: Observed
+      type: date
     - jsonPath: .status.clusterID
       name: Cluster-ID
       priority: 1
@@ -1160,8 +1168,8 @@ spec:
                     type: boolean
                   tokenSecretRef:
                     description: |-
-                      Secret with the management token of the operator, a UUID, under `token`. Default: the
-                      operator generates a token.
+                      Secret with the management token, a UUID, under `token`. A new value there replaces the token,
+                      and restarts the servers one at a time. Default: the operator generates a token.
                     nullable: true
                     properties:
                       key:
@@ -2367,6 +2375,11 @@ spec:
                   Store the data of a single server in an emptyDir volume, which is deleted with the pod.
                   Default: false. Only allowed with `servers: 1`. Cannot change.
                 type: boolean
+              expandExtraArgs:
+                description: |-
+                  Replace `$(NAME)` in `extraArgs` with that variable of `env`, for a setting from a Secret or with the
+                  address of the node. Default: false.
+                type: boolean
               externalAccess:
                 description: |-
                   External addresses of the servers, for virtual machines and other datacenters that have no route
@@ -3104,6 +3117,16 @@ spec:
                     maximum: 3650.0
                     minimum: 1.0
                     type: integer
+                  certificateNames:
+                    description: |-
+                      Additional DNS names in the servers' certificate that the operator issues, such as `consul.example.com`
+                      or `*.example.com`. At most 16. A new name replaces the certificates without a restart.
+                    items:
+                      maxLength: 253
+                      pattern: ^((\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.)+)?[a-z]([-a-z0-9]{0,61}[a-z0-9])?$
+                      type: string
+                    maxItems: 16
+                    type: array
                   clientSecretRef:
                     description: |-
                       Secret with `ca.crt`, `tls.crt` and `tls.key` of the client agents. Required for mode
@@ -3290,7 +3313,7 @@ spec:
                 properties:
                   checkImage:
                     description: |-
-                      Check a new image, `config` or `extraArgs` with a short Job before any agent gets it: the image must be
+                      Check a new image, configuration or pod with a short Job before any agent gets it: the image must be
                       pullable, accept the configuration, and support the cluster's data format. Default: true.
                     nullable: true
                     type: boolean
@@ -3753,6 +3776,11 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              observedTime:
+                description: When the operator last wrote this status. A running operator does so at least every 15 minutes.
+                format: date-time
+                nullable: true
+                type: string
               operator:
                 description: The pod of the operator that last changed this status.
                 maxLength: 1024
@@ -4492,7 +4520,7 @@ spec:
     - jsonPath: .status.sizeBytes
       name: Size
       type: integer
-    - jsonPath: .status.completionTime
+    - jsonPath: .status.conditions[?(@.reason=="Verified")].lastTransitionTime
       name: Taken
       type: date
     - jsonPath: .status.location
@@ -5295,6 +5323,10 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets, daemonsets]
     verbs: [get, list, watch, create, patch, delete]
+  # `currentRevision` is what a pod comes back with before its turn in a rollout.
+  - apiGroups: [apps]
+    resources: [statefulsets/status]
+    verbs: [patch]
   # Servers are resized in place, and then relabeled.
   - apiGroups: [""]
     resources: [pods]

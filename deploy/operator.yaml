@@ -69,6 +69,10 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets, daemonsets]
     verbs: [get, list, watch, create, patch, delete]
+  # `currentRevision` is what a pod comes back with before its turn in a rollout.
+  - apiGroups: [apps]
+    resources: [statefulsets/status]
+    verbs: [patch]
   # Servers are resized in place, and then relabeled.
   - apiGroups: [""]
     resources: [pods]

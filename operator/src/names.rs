@@ -46,8 +46,11 @@ pub(crate) const DEFAULTS: &str = "consulcluster.dev/defaults";
 /// Annotation of the servers' StatefulSet: hashes of the pods and configurations whose check is over.
 pub(crate) const CHECKED: &str = "consulcluster.dev/checked";
 
-/// Annotation of a StatefulSet whose template has not been ready in any pod: the last revision that was.
+/// Annotation of a StatefulSet whose template has not been ready in all pods: the last revision that was.
 pub(crate) const TRIAL: &str = "consulcluster.dev/trial";
+
+/// Annotation of a ConsulCluster: while it is `true`, every new pod gets the latest template.
+pub(crate) const SKIP_TRIAL: &str = "consulcluster.dev/skip-trial";
 
 /// Annotation of the servers' StatefulSet: the server that was last admitted to stop.
 pub(crate) const STOP_LOCK: &str = "consulcluster.dev/stop-lock";

@@ -70,25 +70,27 @@ pub struct Observed {
     /// The other datacenters. Of no meaning without `spec.federation`.
     #[serde(default, skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,
-    /// Changes that no agent has tried yet.
-    #[serde(default, skip_serializing_if = "Rollout::is_tried")]
+    /// Changes that have not reached all agents.
+    #[serde(default, skip_serializing_if = "Rollout::is_complete")]
     pub rollout: Rollout,
 }
 
-/// Changes that the platform keeps from all agents but a first one.
+/// Changes that the platform keeps from agents before their turn.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Rollout {
-    /// Whether no server has been ready with the wanted revision. The one with the highest ordinal tries it.
-    pub untried_by_servers: bool,
+    /// Whether servers get the wanted revision in turns, from the highest ordinal down.
+    pub servers_on_trial: bool,
     /// The same for the clients.
-    pub untried_by_clients: bool,
+    pub clients_on_trial: bool,
+    /// Node names of the servers with a revision that was reverted or corrected before all had it.
+    pub abandoned: Vec<String>,
     /// Node names of the agents whose files have the wanted live settings. Absent if all have them.
     pub reloadable: Option<Vec<String>>,
 }
 
 impl Rollout {
-    fn is_tried(&self) -> bool {
+    fn is_complete(&self) -> bool {
         *self == Rollout::default()
     }
 }

@@ -95,6 +95,7 @@ fn repair(state: &ClusterState<'_>) -> Option<Step> {
         .or_else(|| external_access::readdress(state))
         .or_else(|| heal::repair_second_bootstrap(state))
         .or_else(|| heal::remove_stale_peer(state))
+        .or_else(|| reconfigure::replace_abandoned(state))
         .or_else(|| heal::join(state))
         .or_else(|| clients::start_and_join(state))
         .or_else(|| hibernation::end(state))

@@ -245,6 +245,19 @@ impl Kube {
             add_to_reconciling(&mut status, &note);
             status.message = status.message.map(|text| format!("{text}; {note}"));
         }
+        if observed.rollout.servers_on_trial
+            && matches!(
+                step,
+                Step::Stalled(Stall::Overdue { .. } | Stall::WithoutEffect { .. })
+            )
+        {
+            let text = format!(
+                "if the change of the spec is the remedy, annotate the cluster with {}=true and delete the pods one at a time",
+                names::SKIP_TRIAL
+            );
+            add_to_reconciling(&mut status, &text);
+            status.message = Some(format!("{step}; {text}"));
+        }
         if let Step::Reload { .. } = step {
             let text = "the kubelet updates the mounted files within a minute or two";
             add_to_reconciling(&mut status, text);

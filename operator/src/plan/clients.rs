@@ -79,7 +79,12 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
         let agent = state.client(slot);
         agent.stuck().is_some() && !state.stopping(agent, slot) && outdated(state, slot)
     };
-    if let Some(slot) = state.desired.client_slots.iter().find(stuck) {
+    let tries = |slot: &Slot| state.client(slot).is_silent() && !outdated(state, slot);
+    let awaits_trial =
+        state.observed.rollout.clients_on_trial && state.desired.client_slots.iter().any(tries);
+    if let Some(slot) = state.desired.client_slots.iter().find(stuck)
+        && !awaits_trial
+    {
         return Some(Step::StopClient {
             client: slot.name.clone(),
         });
@@ -108,7 +113,7 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     }
     let slots = &state.desired.client_slots;
     let mut all = slots.iter().filter(|slot| outdated(state, slot));
-    let outdated = if state.observed.rollout.untried_by_clients {
+    let outdated = if state.observed.rollout.clients_on_trial {
         all.next_back()?
     } else {
         all.next()?

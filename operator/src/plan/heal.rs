@@ -1,9 +1,9 @@
 //! Brings servers back into the cluster: restart, repair and join.
 
 use super::cluster_state::{ClusterState, startable};
-use super::reconfigure::{SILENCE_MAX, outdated};
+use super::reconfigure::{SILENCE_MAX, awaits_trial, outdated};
 use super::step::KeepReason;
-use super::{Slot, Stall, Step, Waiting, image_check};
+use super::{Slot, Stall, Step, image_check};
 use crate::observe::{Agent, Process, RaftData};
 
 /// Waits while the leader does not return its Raft configuration: one that cannot be read is not an empty one.
@@ -174,10 +174,8 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
         let agent = slot.name.clone();
         Some(Step::Stalled(Stall::Stuck { agent, error }))
     };
-    if !state
-        .slots()
-        .iter()
-        .any(|slot| state.stuck(slot).is_some() && outdated(state, slot))
+    let is_replaced = |slot: &Slot| state.stuck(slot).is_some() && outdated(state, slot);
+    if (awaits_trial(state) || !state.slots().iter().any(is_replaced))
         && let Some(step) = state.desired.wanted().iter().find_map(stuck)
     {
         // Another image in the spec may be the remedy.

@@ -26,11 +26,50 @@ pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {
     differs && takes_changes(state)
 }
 
+/// Whether a server has the revision that is on trial, and does not respond with it. No other one gets it then.
+pub(super) fn awaits_trial(state: &ClusterState<'_>) -> bool {
+    let tries = |slot: &Slot| {
+        let agent = state.server(slot);
+        agent.is_silent() && agent.lost().is_none() && !outdated(state, slot)
+    };
+    state.observed.rollout.servers_on_trial && state.desired.wanted().iter().any(tries)
+}
+
+/// Replaces a server that a reverted change keeps out of the cluster, although it runs.
+pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
+    let (rollout, wanted) = (&state.observed.rollout, state.desired.wanted());
+    let slot = wanted.iter().find(|slot| {
+        let agent = state.server(slot);
+        let had_time = agent
+            .running()
+            .is_some_and(|running| running.uptime() > SILENCE_MAX && !running.stopping);
+        rollout.abandoned.contains(&slot.name)
+            && (!rollout.servers_on_trial || wanted.last() == Some(slot))
+            && outdated(state, slot)
+            && had_time
+            && agent.answers.is_some()
+            && !state.caught_up(slot)
+    })?;
+    let is_spared = state.flagged().is_none() && may_stop(state, slot, StopMode::Stop).is_ok();
+    is_spared.then(|| Step::ReplaceServer {
+        server: slot.name.clone(),
+    })
+}
+
 /// Replaces a server that does not respond and has an outdated configuration, so that a bad change
 /// can be reverted. A server that does not come up at all is in no quorum, so this needs no leader.
 pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Option<Step> {
     let stuck = |slot: &&Slot| state.stuck(slot).is_some() && outdated(state, slot);
-    if let Some(slot) = state.slots().iter().find(stuck) {
+    if awaits_trial(state) {
+        return None;
+    }
+    let mut stuck = state.slots().iter().filter(stuck);
+    let next = if state.observed.rollout.servers_on_trial {
+        stuck.next_back()
+    } else {
+        stuck.next()
+    };
+    if let Some(slot) = next {
         return Some(Step::ReplaceServer {
             server: slot.name.clone(),
         });
@@ -133,7 +172,7 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
 }
 
 /// Rolling update: followers from the highest ordinal down, the leader last, after a leadership
-/// transfer. An untried revision starts at the highest ordinal, even if that server leads.
+/// transfer. In a trial the leader has its turn by its ordinal, too.
 pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     if state.observed.image_check.is_some() && !state.desired.hibernate {
         // Every server would have to restart a second time for the image. Before a hibernation they
@@ -141,7 +180,7 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
         return None;
     }
     let leader = state.leader();
-    let is_untried = state.observed.rollout.untried_by_servers;
+    let is_on_trial = state.observed.rollout.servers_on_trial;
     let is_unready = |slot: &Slot| {
         state
             .server(slot)
@@ -149,7 +188,19 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
             .is_some_and(|running| running.unready)
     };
     // A server that counts as down uses up the disruption budget, so it comes first, even if it leads.
-    let order = |slot: &&Slot| (!is_unready(slot), *slot == leader.slot && !is_untried);
+    // In a trial not one that has only just started.
+    let is_new = |slot: &Slot| {
+        state
+            .server(slot)
+            .running()
+            .is_some_and(|running| running.uptime() < SILENCE_MAX)
+    };
+    let order = |slot: &&Slot| {
+        (
+            !is_unready(slot) || (is_on_trial && is_new(slot)),
+            *slot == leader.slot && !is_on_trial,
+        )
+    };
     let all = state.desired.wanted().iter().rev();
     let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order)?;
     if let Some(wait) = paused(state, PauseBefore::Updating) {
@@ -161,7 +212,8 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     };
     let mut wanted = state.desired.wanted().iter();
     if let Some(first) =
-        wanted.find(|slot| is_untried && !outdated(state, slot) && is_unready(slot))
+        wanted.find(|slot| is_on_trial && !outdated(state, slot) && is_unready(slot))
+        && !is_unready(slot)
     {
         return Some(Step::Wait(Waiting::NotReady {
             server: first.name.clone(),

@@ -52,6 +52,10 @@ pub(crate) struct KnownToken {
     pub accessor: String,
     /// Whether it has a policy or a role.
     pub has_permissions: bool,
+    /// Whether it has the policy `global-management`.
+    pub is_management: bool,
+    /// Whether this secondary datacenter has it from another one, which may still need it.
+    pub is_borrowed: bool,
 }
 
 /// A change of a token.
@@ -155,15 +159,22 @@ pub(super) fn next(
     {
         return Some(Action::Token(TokenOp::Create(missing.clone())));
     }
-    if let Some(token) = state
+    let revoked: Vec<_> = state
         .revoked
         .iter()
         .filter_map(find)
-        .find(|token| token.has_permissions)
-    {
+        .filter(|token| !token.is_borrowed)
+        .collect();
+    if let Some(token) = revoked.iter().find(|token| token.has_permissions) {
         return Some(Action::Token(TokenOp::Revoke(token.accessor.clone())));
     }
-    let why = if let Some(next) = state.next.take() {
+    let lacks_permissions =
+        |next: &mut Pair| find(&next.management).is_some_and(|token| !token.is_management);
+    let why = if let Some(refused) = state.next.take_if(lacks_permissions) {
+        state.revoked.insert(0, refused.operator);
+        kept.tokens.management.clone_from(&state.current.management);
+        "the management token stays, because the requested one exists without global-management"
+    } else if let Some(next) = state.next.take() {
         let Pair {
             management,
             operator,
@@ -203,7 +214,7 @@ pub(super) fn next(
             "the management token stays, because the requested one is in use or was revoked"
         }
     } else {
-        let left = state.revoked.iter().find_map(find)?;
+        let left = revoked.first()?;
         return Some(Action::Token(TokenOp::Delete(left.accessor.clone())));
     };
     kept.tokens.rotation = Some(state);

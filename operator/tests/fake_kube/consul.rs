@@ -211,6 +211,12 @@ impl ConsulObjects {
                 if kind != "token" && self.id_named(kind, name).is_some() {
                     return refuse(format!("A {kind} with Name {name:?} already exists"));
                 }
+                if object["SecretID"]
+                    .as_str()
+                    .is_some_and(|secret| self.has_token(secret))
+                {
+                    return refuse("SecretID is already in use".to_owned());
+                }
                 self.fill_in(kind, &mut object);
             }
         }

@@ -90,6 +90,18 @@ impl World {
         });
     }
 
+    /// The kubelets report the readiness of their pods without delay.
+    pub(crate) fn probe(&mut self) {
+        let ready: Vec<_> = self
+            .list("pods")
+            .filter(|pod| self.is_ready(pod))
+            .map(name)
+            .collect();
+        for pod in ready {
+            self.edit("pods", &pod)["status"]["conditions"][0]["status"] = json!("True");
+        }
+    }
+
     /// Why the API server refuses this pod.
     pub(super) fn admission_refusal(&self, pod: &Value) -> Option<&'static str> {
         let spec = &pod["spec"];

@@ -111,8 +111,7 @@ async fn a_server_that_cannot_be_resized_restarts_at_once() {
         spec["sidecars"] = sidecars;
         let (platform, operator) = steady_from(spec).await;
         platform.world().change("resources", after());
-        // Two servers: the first one ends the trial, which the controller has to see before a restart.
-        let last = rounds(&platform, &operator, 4).await;
+        let last = rounds(&platform, &operator, 2).await;
         let is_wait = matches!(last, Some(Step::Wait(Waiting::Resize { .. })));
         assert!(is_wait, "{last:?}");
         platform.world().resizing = Resizing::Unknown;

@@ -226,3 +226,32 @@ async fn voters_are_unknown_at_a_rate_limit_and_no_server_is_replaced() {
     assert_eq!(platform.world().cluster()["status"]["voters"], 3);
     assert_eq!(replace_at_once(&platform, 1).await, 0);
 }
+
+#[tokio::test]
+async fn a_change_that_works_in_one_server_reaches_no_other_before_its_turn_unless_somebody_asks() {
+    let platform = settled(unprotected(3)).await;
+    let next_image = |ordinal| {
+        let world = platform.world();
+        world.next_pod(world.get("statefulsets", "demo-server").unwrap(), ordinal)["spec"]["containers"][0]["image"].take()
+    };
+    platform.world().change("image", json!("agent:2"));
+    crate::perturbation::run_until(&platform, "the second turn", |_| next_image(1) == "agent:2")
+        .await;
+    assert_eq!([0, 2].map(next_image), ["agent:1", "agent:2"]);
+    platform.world().edit("consulclusters", PLACE.1)["metadata"]["annotations"]["consulcluster.dev/skip-trial"] =
+        json!("true");
+    rounds(&platform, 1).await;
+    assert_eq!(next_image(0), "agent:2");
+}
+
+#[tokio::test]
+async fn a_template_that_has_failed_is_not_tried_on_a_second_server_that_is_down() {
+    let platform = settled(unprotected(3)).await;
+    platform
+        .world()
+        .change("config", json!({"log_file": READ_ONLY}));
+    rounds(&platform, 15).await;
+    platform.world().agents.corrupt("demo-server-0");
+    rounds(&platform, 15).await;
+    assert_eq!(endangered(&platform.world(), "demo-server"), [2]);
+}

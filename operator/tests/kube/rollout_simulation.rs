@@ -52,6 +52,8 @@ fn edits() -> Vec<Vec<(&'static str, Value)>> {
 }
 
 fn check(platform: &FakeKube) {
+    // A server that is not ready has its turn early, and the pods here do not say that they have only just started.
+    platform.world().probe();
     let world = platform.world();
     for set in ["demo-server", "demo-client"] {
         let ordinals = endangered(&world, set);

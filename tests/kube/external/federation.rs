@@ -127,6 +127,6 @@ fn two_clusters_federate_rotate_their_keys_and_outlive_each_other() {
     assert!(refusal.contains("is alive"), "{refusal}");
     kubectl(&["-n", &secondary.namespace, "delete", "consulcluster", "c"]).expect("it is deleted");
     let removed = wait_for("dc2 is removed", || plugin(&primary, &remove));
-    assert!(removed.contains("servers 3, tokens 4"), "{removed}");
+    assert!(removed.contains("servers 3, tokens 5"), "{removed}");
     wait_reason(&primary, "NoSecondary");
 }

@@ -102,7 +102,7 @@ impl Kube {
     fn servers_are_updated(&self, observed: &Observed) -> bool {
         let mut servers = observed.servers.values().filter_map(Agent::running);
         observed.image_check.is_none()
-            && !observed.rollout.untried_by_servers
+            && !observed.rollout.servers_on_trial
             && servers.all(|pod| !pod.is_outdated(&self.desired.revision))
     }
 
@@ -283,11 +283,13 @@ impl Kube {
         if self.workloads_applied {
             return Ok(());
         }
+        // First, because it needs a StatefulSet that the controller has processed.
+        let mut problems = self.label_resized().await?;
         let mut attempts = Attempts::default();
         for mode in [Mode::Server, Mode::Client] {
             attempts.note(self.continue_trial(mode, observed).await)?;
         }
-        let mut problems = attempts.finish()?;
+        problems.extend(attempts.finish()?);
         problems.extend(self.apply_config_files(observed).await?);
         if !problems.is_empty() {
             self.add_problems(problems);
@@ -295,7 +297,7 @@ impl Kube {
         Ok(())
     }
 
-    /// Brings the StatefulSets, and what is noted on claims and pods, up to date: once per
+    /// Brings the StatefulSets, and what is noted on claims, up to date: once per
     /// reconciliation, however many steps it plans. `known` are the problems with the supporting
     /// objects. Returns what is impossible.
     ///
@@ -314,7 +316,7 @@ impl Kube {
         self.end_image_checks().await?;
         self.end_unwanted_copy().await?;
         problems.extend(self.annotate_claims(observed).await?);
-        problems.extend(self.label_resized().await?);
+
         problems.extend(self.daemon_refusal().await?);
         problems.extend(volumes::unusable(&self.objects.claims, &self.cluster));
         self.workloads_applied = true;

@@ -308,7 +308,7 @@ impl KubeObjects {
         };
         Process::Running(Running {
             bootstrap: pod_status::has_bootstrap_template(set),
-            revision: trial::revision_of_missing(self, set, now),
+            revision: trial::revision_of_missing(set, number, now),
             uptime_seconds: 0.0,
             stopping: false,
             unready: false,

@@ -52,12 +52,22 @@ impl Kube {
         Ok(all)
     }
 
-    /// What the planner has to know about changes that no agent has tried.
+    /// What the planner has to know about changes that have not reached all agents.
     pub(super) fn observe_rollout(&self, observed: &Observed) -> Rollout {
         let name = |ordinal: usize| Some(self.desired.server_slots.get(ordinal)?.name.clone());
+        let last_ready = self
+            .objects
+            .servers
+            .as_ref()
+            .map(|set| Trial::next(set).revision);
+        let abandoned = self.objects.server_pods(&self.name).filter(|(_, pod)| {
+            let revision = pod_status::revision(&pod.metadata);
+            !self.is_current(&revision) && last_ready.as_ref().is_some_and(|last| *last != revision)
+        });
         Rollout {
-            untried_by_servers: self.is_untried(Mode::Server, observed),
-            untried_by_clients: self.is_untried(Mode::Client, observed),
+            abandoned: abandoned.filter_map(|(ordinal, _)| name(ordinal)).collect(),
+            servers_on_trial: self.is_on_trial(Mode::Server, observed),
+            clients_on_trial: self.is_on_trial(Mode::Client, observed),
             reloadable: self
                 .first_to_reload(observed)
                 .map(|first| first.into_iter().filter_map(name).collect()),

@@ -28,6 +28,16 @@ impl Kube {
         if !state.bootstrapped() {
             return Ok(());
         }
+        // A new StatefulSet has no check and no former revision, so its template has to be that of all pods.
+        let keeps_pods = || -> Result<bool, Error> {
+            let image = self.image()?;
+            let (_, revision) = super::objects::servers(&self.cluster, &image, 0, None);
+            Ok(self.objects.server_pods(&self.name).all(|(_, pod)| {
+                pod_status::revision(&pod.metadata) == revision
+                    && (self.cluster.spec.image.is_some()
+                        || pod_status::agent_image(pod.spec.as_ref()) == Some(&image))
+            }))
+        };
         if let Some(set) = &self.objects.servers {
             let wanted = self
                 .cluster
@@ -39,21 +49,19 @@ impl Kube {
                 .spec
                 .as_ref()
                 .and_then(|spec| spec.volume_claim_templates.as_ref()?.first()?.spec.as_ref());
-            // The next StatefulSet has no former revision, so no change may be under way.
-            let mut pods = self.objects.server_pods(&self.name);
+
             let is_at_rest = observed.image_check.is_none()
                 && replica_count(set) == self.desired.servers
                 && self
                     .desired
                     .wanted()
                     .iter()
-                    .all(|slot| state.caught_up(slot))
-                && pods
-                    .all(|(_, pod)| pod_status::revision(&pod.metadata) == self.desired.revision);
+                    .all(|slot| state.caught_up(slot));
             if !is_at_rest
                 || claim.is_none_or(|claim| {
                     claim.storage_class_name.as_ref() == wanted || wanted.is_none()
                 })
+                || !keeps_pods()?
             {
                 return Ok(());
             }
@@ -64,7 +72,9 @@ impl Kube {
                 PropagationPolicy::Orphan,
             )
             .await?;
-        } else if let Some(last) = self.orphans().map(|(ordinal, _)| ordinal).max() {
+        } else if let Some(last) = self.orphans().map(|(ordinal, _)| ordinal).max()
+            && keeps_pods()?
+        {
             self.scale(Mode::Server, self.with_volumes().max(last + 1))
                 .await?;
         } else {

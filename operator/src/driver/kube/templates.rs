@@ -11,8 +11,8 @@ use super::diff::holds;
 use super::objects::{self, Kind, Object, replica_count};
 use super::trial::{Gate, Trial};
 use super::{Error, Kube, names, patch_params, pod_status};
-use crate::observe::Observed;
-use crate::plan::{ClusterState, Mode, Slot};
+use crate::observe::{Agent, Observed};
+use crate::plan::{ClusterState, Mode};
 
 impl Kube {
     /// The StatefulSet that the spec asks for.
@@ -42,50 +42,53 @@ impl Kube {
         }
     }
 
-    /// Whether the wanted revision has yet to be ready in a first pod.
-    pub(super) fn is_untried(&self, mode: Mode, observed: &Observed) -> bool {
+    /// Whether the wanted revision is on trial, or about to be.
+    pub(super) fn is_on_trial(&self, mode: Mode, observed: &Observed) -> bool {
         let wanted = self.wanted_revision(mode);
         self.objects.set(mode).is_some_and(|set| {
-            Trial::next(set).revision != wanted && !self.is_proven(mode, wanted, observed)
+            self.is_protected(set, observed)
+                && Trial::next(set).revision != wanted
+                && !self.is_proven(mode, wanted, observed)
         })
     }
 
-    /// Whether an agent works with this revision.
+    /// Whether all agents of the StatefulSet work with this revision.
     fn is_proven(&self, mode: Mode, revision: &str, observed: &Observed) -> bool {
         let state = ClusterState::new(&self.desired, observed);
-        if mode == Mode::Client {
-            return self.desired.client_slots.iter().any(|slot| {
-                let agent = state.client(slot);
-                agent
+        let replicas = self.objects.set(mode).map_or(0, replica_count);
+        // A pod that has to restart for another reason has a suffix.
+        let has_it = |agent: &Agent| {
+            agent.answers.is_some()
+                && agent
                     .running()
                     .is_some_and(|pod| pod.revision.starts_with(revision))
-                    && agent.answers.is_some()
-                    && state
-                        .leader
-                        .is_some_and(|leader| leader.answers.sees_alive(&slot.name))
-            });
-        }
-        let pods = || {
-            state
+        };
+        match mode {
+            Mode::Server => state
                 .slots()
                 .iter()
-                .filter_map(|slot| Some((slot, state.server(slot).running()?)))
-        };
-        // A pod that has to restart for another reason has a suffix.
-        let has_it = |slot: &Slot| {
-            state
-                .server(slot)
-                .running()
-                .is_some_and(|pod| pod.revision.starts_with(revision))
-        };
-        let others = || pods().filter(|(slot, _)| !has_it(slot));
-        // A sidecar may have kept all pods from being ready before the change, too.
-        let none_is_ready = others().all(|(slot, pod)| pod.unready && state.caught_up(slot));
-        pods().any(|(slot, pod)| {
-            let has_lasted =
-                pod.uptime() >= self.desired.update_policy.min_ready() || others().next().is_none();
-            has_it(slot) && state.caught_up(slot) && has_lasted && (!pod.unready || none_is_ready)
-        })
+                .take(replicas)
+                .all(|slot| has_it(state.server(slot)) && state.caught_up(slot)),
+            Mode::Client => self
+                .desired
+                .client_slots
+                .iter()
+                .take(replicas)
+                .all(|slot| has_it(state.client(slot))),
+        }
+    }
+
+    /// Whether the StatefulSet has pods that should come back with the template they have.
+    fn is_protected(&self, set: &StatefulSet, observed: &Observed) -> bool {
+        let is_skipped = self
+            .cluster
+            .annotations()
+            .get(names::SKIP_TRIAL)
+            .is_some_and(|value| value == "true");
+        replica_count(set) > 0
+            && !pod_status::has_bootstrap_template(set)
+            && observed.foreign_volumes.is_none()
+            && !is_skipped
     }
 
     /// Reverts manual changes of a StatefulSet, and gives it the template of the spec.
@@ -124,7 +127,7 @@ impl Kube {
         };
         let trial = Trial::next(set);
         if Trial::of(set).is_none() {
-            if !is_protected(set, observed) || !self.is_untried(mode, observed) {
+            if !self.is_on_trial(mode, observed) {
                 return Ok(true);
             }
             match self.pin_revision(set).await {
@@ -171,7 +174,7 @@ impl Kube {
         Ok(false)
     }
 
-    /// Ends a trial whose template has been ready or was reverted, and closes the gate after a turn.
+    /// Ends a trial whose template works in all pods or was reverted, and closes the gate after a turn.
     pub(super) async fn continue_trial(
         &mut self,
         mode: Mode,
@@ -187,7 +190,7 @@ impl Kube {
         } else {
             self.is_proven(mode, &revision, observed)
         };
-        if is_over || !is_protected(set, observed) {
+        if is_over || !self.is_protected(set, observed) {
             return self.write_trial(mode, None, Gate::Open).await;
         }
         let gate = trial.gate(&self.objects, set, Timestamp::now());
@@ -246,11 +249,4 @@ impl Kube {
         self.apply_workload(&set, live.map(|live| &live.metadata))
             .await
     }
-}
-
-/// Whether the StatefulSet has pods that should come back with the template they have.
-fn is_protected(set: &StatefulSet, observed: &Observed) -> bool {
-    replica_count(set) > 0
-        && !pod_status::has_bootstrap_template(set)
-        && observed.foreign_volumes.is_none()
 }

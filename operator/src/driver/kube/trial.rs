@@ -1,9 +1,7 @@
-//! The trial of a new pod template: until it has been ready in one pod, all others come back with the one before. Pure.
+//! The trial of a new pod template: a pod that has not had its turn comes back with the one before. Pure.
 //!
 //! The StatefulSet controller enforces that, so it also holds while no operator runs. It creates pods below
 //! `updateStrategy.rollingUpdate.partition` from `status.currentRevision`, and all others from the template.
-
-use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -36,8 +34,6 @@ pub(super) struct Trial {
     pub balancer: Option<Pools>,
     /// The pod for which the gate was last [`Gate::Open`].
     turn: Option<Turn>,
-    /// UIDs of failed pods that were recreated with the former revision, by ordinal.
-    recreated: BTreeMap<usize, Option<String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -53,8 +49,8 @@ struct Turn {
 pub(super) enum Gate {
     /// None.
     Closed,
-    /// The one with this ordinal, which is the highest.
-    Last(usize),
+    /// Those from this ordinal on.
+    From(usize),
     /// All. In a trial only until one pod is created: a partition cannot single out a lower ordinal.
     Open,
 }
@@ -68,7 +64,7 @@ impl Gate {
         match partition() {
             None => Gate::Open,
             Some(CLOSED) => Gate::Closed,
-            Some(ordinal) => Gate::Last(ordinal),
+            Some(ordinal) => Gate::From(ordinal),
         }
     }
 
@@ -77,7 +73,7 @@ impl Gate {
         let partition = match self {
             Gate::Open => return json!({"type": "OnDelete", "rollingUpdate": null}),
             Gate::Closed => CLOSED,
-            Gate::Last(ordinal) => ordinal,
+            Gate::From(ordinal) => ordinal,
         };
         json!({"type": "RollingUpdate", "rollingUpdate": {"partition": partition}})
     }
@@ -94,7 +90,7 @@ impl Trial {
         if let Some(failed) = Trial::of(set) {
             return Trial {
                 turn: None,
-                recreated: BTreeMap::new(),
+
                 ..failed
             };
         }
@@ -116,24 +112,23 @@ impl Trial {
         ordinal: usize,
         now: Timestamp,
     ) -> Gate {
-        let (name, revision) = (set.name_any(), pod_status::set_revision(set));
-        let has_template = |pod: &Pod| pod_status::revision(&pod.metadata) == revision;
-        let has_failed = |other: usize| match objects.pod(&name, other) {
-            Some(pod) => has_template(pod) && !pod_status::is_ready(pod),
-            None => Gate::of(set) == Gate::Last(other),
-        };
-        let pod = objects.pod(&name, ordinal);
-        let uid = pod.and_then(Pod::uid);
-        // A template that has failed in one pod only reaches a second one that also fails when it is recreated without it.
-        if pod.is_some_and(|pod| !has_template(pod))
-            && (0..replica_count(set)).any(has_failed)
-            && *self.recreated.entry(ordinal).or_insert(uid.clone()) == uid
-        {
-            return Gate::of(set);
+        let name = set.name_any();
+        let latest = set
+            .status
+            .as_ref()
+            .and_then(|status| status.update_revision.as_ref());
+        let has_template = |pod: &Pod| pod.labels().get("controller-revision-hash") == latest;
+        match Gate::of(set) {
+            Gate::From(first) if first <= ordinal => return Gate::From(first),
+            // The controller would delete any other pod above the partition.
+            _ if (ordinal + 1..replica_count(set))
+                .all(|above| objects.pod(&name, above).is_some_and(has_template)) =>
+            {
+                return Gate::From(ordinal);
+            }
+            _ => {}
         }
-        if ordinal + 1 == replica_count(set) {
-            return Gate::Last(ordinal);
-        }
+        let uid = objects.pod(&name, ordinal).and_then(Pod::uid);
         self.turn = Some(Turn {
             ordinal,
             uid,
@@ -156,7 +151,7 @@ impl Trial {
             }
         };
         match Gate::of(set) {
-            Gate::Last(ordinal) if ordinal + 1 == replica_count(set) => Gate::Last(ordinal),
+            Gate::From(ordinal) => Gate::From(ordinal),
             Gate::Open if self.turn.as_ref().is_some_and(is_pending) => Gate::Open,
             _ => Gate::Closed,
         }
@@ -164,17 +159,10 @@ impl Trial {
 }
 
 /// The revision that a pod counts as having while it does not exist: the former one if a turn could help it.
-pub(super) fn revision_of_missing(
-    objects: &KubeObjects,
-    set: &StatefulSet,
-    now: Timestamp,
-) -> String {
+pub(super) fn revision_of_missing(set: &StatefulSet, ordinal: usize, now: Timestamp) -> String {
     let awaits_turn = |trial: &Trial| match Gate::of(set) {
         Gate::Open => false,
-        Gate::Last(last) => objects
-            .pod(&set.name_any(), last)
-            .and_then(pod_status::agent_address)
-            .is_some(),
+        Gate::From(first) => ordinal < first,
         Gate::Closed => trial
             .turn
             .as_ref()

@@ -109,13 +109,19 @@ impl Kube {
         }
     }
 
+    /// Description of the management tokens that the operator creates.
+    pub(super) fn token_description(&self) -> String {
+        format!(
+            "{} {} in datacenter {}",
+            security::OPERATOR_TOKEN,
+            self.owner(),
+            self.desired.datacenter
+        )
+    }
+
     /// The body of the request that creates a management token.
     fn management_token(&self, secret: &str) -> String {
-        let (owner, datacenter) = (self.owner(), &self.desired.datacenter);
-        let description = format!(
-            "{} {owner} in datacenter {datacenter}",
-            security::OPERATOR_TOKEN
-        );
+        let description = self.token_description();
         let policies = json!([{"Name": "global-management"}]);
         json!({"SecretID": secret, "Description": description, "Policies": policies}).to_string()
     }
@@ -129,7 +135,7 @@ impl Kube {
                 self.management_token(secret),
             ),
             TokenOp::Revoke(accessor) => {
-                let token = json!({"Description": "Revoked management token"});
+                let token = json!({"Description": self.token_description()});
                 (Method::PUT, one(accessor), token.to_string())
             }
             TokenOp::Delete(accessor) => (Method::DELETE, one(accessor), String::new()),
@@ -175,6 +181,18 @@ impl Kube {
         let Some(secrets) = &self.secrets else {
             return Ok(());
         };
+        // So that a new cluster has it when it becomes ready. If it exists, the request is refused.
+        if let Some(state) = secrets
+            .tokens
+            .rotation
+            .as_ref()
+            .filter(|_| secrets.stages.acl == Stage::Full)
+            && let Err(error) = self
+                .change_token(observed, &TokenOp::Create(state.current.operator.clone()))
+                .await
+        {
+            tracing::debug!(cluster = self.name, %error, "cannot create the operator's token");
+        }
         let secrets = [&secrets.tokens.agent, &secrets.tokens.dns];
         let mut failed = None;
         for (policy, secret) in POLICIES.into_iter().zip(secrets) {

@@ -63,7 +63,8 @@ impl Kube {
             }
             evidence.tokens_known = known;
         }
-        if secrets.stages.acl == Stage::Full {
+        // A rotation needs a restart, which a refused change holds up.
+        if secrets.stages.acl == Stage::Full && observed.image_check.is_none() {
             evidence.management_tokens = self.management_tokens(observed, secrets).boxed().await;
         }
         evidence.records = self.records(observed).boxed().await;
@@ -108,7 +109,12 @@ impl Kube {
                 Err(Error::Agent(error)) if error.is_forbidden => continue,
                 other => serde_json::from_str(&other.ok()?).ok()?,
             };
+            let description = token["Description"].as_str().unwrap_or_default();
+            let mut policies = token["Policies"].as_array().into_iter().flatten();
             known.push(KnownToken {
+                is_management: policies.any(|policy| policy["Name"] == "global-management"),
+                is_borrowed: self.desired.secondary_of.is_some()
+                    && description != self.token_description(),
                 secret: agent_types::Secret(secret.clone()),
                 accessor: token["AccessorID"].as_str()?.to_owned(),
                 has_permissions: ["Policies", "Roles"]
