@@ -147,7 +147,7 @@ pub(super) fn scale_up(state: &Healthy<'_>) -> Option<Step> {
     Some(paused(state, PauseBefore::Scaling).unwrap_or(Step::StartServers(vec![launch])))
 }
 
-/// Gives running servers changed resources, one at a time and the leader last. Nobody stops, so this
+/// Gives running servers changed resources, one at a time, in the order of [`roll`]. Nobody stops, so this
 /// depends on no quorum and no image. A server that cannot get them this way restarts in [`roll`].
 pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
     let leader = state.leader();
@@ -155,9 +155,10 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
     let all = state.desired.wanted().iter().rev();
     let all = all.filter(|slot| outdated(state, slot));
     let resizes = all.filter_map(|slot| Some((slot, progress(slot)?)));
+    let is_last = |slot| slot == leader.slot && !state.observed.rollout.servers_on_trial;
     // One that has begun comes first.
     let (slot, resize) =
-        resizes.min_by_key(|(slot, resize)| (**resize == Resize::Due, *slot == leader.slot))?;
+        resizes.min_by_key(|(slot, resize)| (**resize == Resize::Due, is_last(*slot)))?;
     if let Some(wait) = paused(state, PauseBefore::Updating) {
         return Some(wait);
     }
