@@ -92,6 +92,8 @@ fn check_status(env: &TestEnv, status: &Value, servers: usize) {
         "VERSION",
         "AVAILABLE",
         "AGE",
+        "QUOTA",
+        "OBSERVED",
     ];
     assert_eq!(lines[0], columns, "{table}");
     let ready = format!("{servers}/{servers}");
