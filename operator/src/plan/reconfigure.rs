@@ -82,6 +82,15 @@ pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Option<Step> {
         long && agent.answers.is_none() && outdated(state, slot)
     };
     let slot = state.desired.wanted().iter().find(silent)?;
+    // Silence is no evidence against the former revision, so it gives no server its turn early.
+    let next = state
+        .desired
+        .wanted()
+        .iter()
+        .rfind(|slot| outdated(state, slot));
+    if state.observed.rollout.servers_on_trial && next != Some(slot) {
+        return None;
+    }
     may_stop(state, slot, StopMode::Stop)
         .ok()
         .map(|()| Step::ReplaceServer {

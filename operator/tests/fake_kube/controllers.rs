@@ -144,9 +144,13 @@ impl World {
             let uid = workload["metadata"]["uid"]
                 .as_str()
                 .filter(|uid| query.contains(uid))?;
-            let message = self
-                .admission_refusal(&workload["spec"]["template"])
-                .or_else(|| self.admission_refusal(&self.next_pod(workload, 0)))?;
+            let ordinals = 0..workload["spec"]["replicas"].as_u64().unwrap_or(1);
+            let message = ordinals
+                .map(|ordinal| self.next_pod(workload, ordinal))
+                .find_map(|pod| {
+                    let why = self.admission_refusal(&pod)?;
+                    Some(format!("create Pod {} failed: {why}", name(&pod)))
+                })?;
             Some(json!({
                 "metadata": {"name": "refusal", "namespace": PLACE.0},
                 "involvedObject": {"uid": uid},

@@ -16,7 +16,10 @@ use crate::security::unprotected;
 use crate::simulation::{Random, number};
 
 /// Seeds of an ordinary run. `SEEDS=2000` runs more, from `FIRST` on.
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 2;
+
+/// Seeds that once failed.
+const FOUND: [u64; 2] = [56, 68];
 
 fn edits() -> Vec<Vec<(&'static str, Value)>> {
     let others = [
@@ -141,7 +144,7 @@ async fn no_edit_reaches_an_agent_before_its_turn() {
     let with_clients = settled(spec).await;
     let first = number("FIRST").unwrap_or(0);
     let mut broken = Vec::new();
-    for seed in first..first + number("SEEDS").unwrap_or(SEEDS) {
+    for seed in (first..first + number("SEEDS").unwrap_or(SEEDS)).chain(FOUND) {
         let (mut random, mut story) = (Random(seed), Vec::new());
         let platform = random.pick(&[&alone, &alone, &with_clients]).fork();
         let run = AssertUnwindSafe(simulate(&platform, &mut random, &mut story));

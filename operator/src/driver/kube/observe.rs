@@ -306,13 +306,19 @@ impl KubeObjects {
         let Some(set) = set.filter(|set| number < replica_count(set)) else {
             return Process::Absent;
         };
+        let revision = trial::revision_of_missing(set, number, now);
+        // The refusal of another pod may be about another revision.
+        let pod = format!("{}-{number} ", name(&set.metadata.name));
+        let refusal = self
+            .pod_refusal(set)
+            .filter(|why| revision == pod_status::set_revision(set) || why.contains(&pod));
         Process::Running(Running {
             bootstrap: pod_status::has_bootstrap_template(set),
-            revision: trial::revision_of_missing(set, number, now),
+            revision,
             uptime_seconds: 0.0,
             stopping: false,
             unready: false,
-            start_problem: self.pod_refusal(set).cloned().unwrap_or_default(),
+            start_problem: refusal.cloned().unwrap_or_default(),
             lost: String::new(),
             resize: None,
         })
