@@ -15,7 +15,7 @@ mod sync;
 
 use crate::leader::autopilot::ServerHealth;
 use crate::node::ClusterObservations;
-use crate::tls::expiry::{date, is_due};
+use crate::tls::expiry::{ROTATE_CA, date, is_due};
 use agent_client::tls::pem::Validity;
 use agent_env::{Shortage, ShortageError};
 use agent_types::diagnosis::Severity::{Critical, Warning};
@@ -126,9 +126,11 @@ fn expiring_certificates(observed: &ClusterObservations, unix_ms: u64) -> Vec<Pr
             false => "Load them:",
         };
         let steps = vec![
-            Step::manual(format!(
-                "On {node}, replace `{path}` and its private key with new ones."
-            )),
+            Step::manual(if file.is_ca {
+                format!("Rotate the CA: {ROTATE_CA}.")
+            } else {
+                format!("On {node}, replace `{path}` and its private key with new ones.")
+            }),
             Step::agent(load, "reload", &[]),
         ];
         let name = format!("The TLS certificate {path} of {node}");

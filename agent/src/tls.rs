@@ -24,7 +24,9 @@ use agent_client::tls::pem::Validity;
 use agent_env::{BoxStream, Net};
 use agent_types::ReportedErrors;
 
+mod authorities;
 mod auto_encrypt;
+mod defect;
 pub mod expiry;
 mod https;
 mod outgoing;
@@ -34,6 +36,7 @@ mod setup;
 mod tests;
 
 pub use agent_client::tls::Error;
+pub use defect::Defect;
 pub use https::Https;
 
 use auto_encrypt::{ClientVerifier, MeshRoots, OwnCertificate};
@@ -47,6 +50,7 @@ pub struct Tls {
     /// Name in the certificates of this datacenter's servers: `server.DATACENTER.DOMAIN`.
     server_name: ServerName<'static>,
     domain: String,
+    is_server: bool,
     /// Source addresses of connections to servers: in this datacenter, and in others.
     sources: (IpAddr, IpAddr),
     /// Finds the datacenter of a server; set once the node knows other datacenters.
@@ -96,6 +100,8 @@ struct ActiveConfig {
     for_checks: Option<CheckTls>,
     settings: config::Tls,
     digest: String,
+    /// Why other agents refuse the own certificate.
+    defect: Option<Defect>,
     certificate_files: Vec<CertificateFile>,
     /// The authorities that are trusted on connections between agents, by the HTTPS API and by gRPC.
     authorities: Vec<TrustAnchor<'static>>,
@@ -139,11 +145,16 @@ impl Tls {
         let server_name = ServerName::try_from(name.clone()).map_err(|_| Error::Name { name })?;
         let auto_encrypt = AutoEncrypt::new(&config.auto_encrypt);
         let lan = config.rpc_bind().ip();
-        let active = ActiveConfig::load(&config.tls, &auto_encrypt)?;
+        let active = ActiveConfig::load(&config.tls, &auto_encrypt, config.server)?;
+        // No error: a single server works with such a certificate.
+        if let Some(defect) = &active.defect {
+            tracing::warn!(target: "agent", "{defect}");
+        }
         Ok(Self {
             active: ArcSwap::from_pointee(active),
             server_name,
             domain,
+            is_server: config.server,
             sources: (lan, config.wan_bind().map_or(lan, |wan| wan.ip())),
             datacenter_lookup: OnceLock::new(),
             auto_encrypt,
@@ -157,9 +168,20 @@ impl Tls {
     /// Loads the files again with these settings, without activating them.
     ///
     /// # Errors
-    /// See [`Tls::load`].
+    /// See [`Tls::load`]; and if a working certificate would be replaced by one that other agents refuse.
     pub fn prepare(&self, settings: &config::Tls) -> Result<Prepared, Error> {
-        ActiveConfig::load(settings, &self.auto_encrypt).map(Prepared)
+        let new = ActiveConfig::load(settings, &self.auto_encrypt, self.is_server)?;
+        match (&new.defect, self.defect()) {
+            (Some(defect), None) => Err(Error::Setup(format!(
+                "{defect}. Only a restart accepts these files"
+            ))),
+            _ => Ok(Prepared(new)),
+        }
+    }
+
+    /// Why other agents refuse the active certificate, with the remedy.
+    pub fn defect(&self) -> Option<Defect> {
+        self.active.load().defect.clone()
     }
 
     /// Sets the function that finds the datacenter of a server by its address: certificates of other datacenters
@@ -234,10 +256,16 @@ impl Tls {
         self.active.load().certificate_files.clone()
     }
 
-    /// End of the certificate that this agent presents to others, in seconds since the Unix epoch; `None` without one.
+    /// End of the certificate that this agent presents to others, or the earlier end of its CA, in seconds since the Unix
+    /// epoch; `None` without one.
     pub fn certificate_ends(&self) -> Option<i64> {
         let active = self.active.load();
-        let of_file = active.certificate_files.first().map(|file| file.validity);
+        let files = &active.certificate_files;
+        let of_file = files
+            .get(1)
+            .filter(|file| file.is_ca)
+            .or(files.first())
+            .map(|file| file.validity);
         Some(of_file.or_else(|| self.automatic_certificate())?.ends)
     }
 
@@ -361,14 +389,18 @@ fn server_dns_name(datacenter: &str, domain: &str) -> String {
 }
 
 impl ActiveConfig {
-    fn load(settings: &config::Tls, auto_encrypt: &AutoEncrypt) -> Result<Self, Error> {
+    fn load(
+        settings: &config::Tls,
+        auto_encrypt: &AutoEncrypt,
+        is_server: bool,
+    ) -> Result<Self, Error> {
         let AutoEncrypt { own, mesh } = auto_encrypt;
         let verify_name = settings.verify_server_hostname;
         // Computed first: if the files change meanwhile, the digest may be outdated, but never ahead of the active
         // files.
         let digest = digest(&settings.rpc)?;
         let rpc_in = setup::incoming(&settings.rpc, None, mesh.as_ref())?;
-        let https = setup::incoming(&settings.https, own.as_ref(), None)?;
+        let https = setup::api(&settings.https, own.as_ref())?;
         let certificate = own
             .as_ref()
             .map_or(ClientCertificate::Files, ClientCertificate::Automatic);
@@ -376,6 +408,7 @@ impl ActiveConfig {
             |verify_name, certificate| setup::outgoing(&settings.rpc, verify_name, certificate);
         Ok(Self {
             digest,
+            defect: defect::find(&settings.rpc, is_server),
             verifier: rpc_in.as_ref().and_then(|rpc| rpc.verifier.clone()),
             rpc_in: rpc_in.map(|rpc| rpc.config),
             rpc_out: match settings.rpc.verify_outgoing {

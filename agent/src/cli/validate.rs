@@ -9,8 +9,8 @@ use super::{CommandResult, Failure, Io, flags, version};
 use crate::config::{self, Config, HttpAddress, Machine};
 use crate::local;
 use crate::service_definition::{CheckDefinition, RawDefinition};
-use crate::tls::Tls;
 use crate::tls::expiry::{certificate_files, date};
+use crate::tls::{Defect, Tls};
 
 /// Validates configuration files and directories, and the files that they refer to, without
 /// starting an agent. Also takes the flags of an agent, and validates them with the files.
@@ -67,12 +67,23 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>) -> CommandResult {
     let loaded = config::files::read(&paths, format)
         .and_then(|files| config::load(&files, &agent.settings, &Machine::detect()))
         .map_err(Failure::because("Config validation failed"))?;
+    let tls = Tls::load(&loaded.config).map_err(Failure::because("Config validation failed"))?;
+    // Releases up to 0.4.0 accept such a CA, so an upgrade would cut this agent off.
+    if let Some(defect @ (Defect::NoCa(_) | Defect::ExpiredCa(_))) = tls.defect() {
+        return Err(Failure::Message(format!(
+            "Config validation failed: {defect}"
+        )));
+    }
     check_start(&loaded.config).map_err(Failure::because("Config validation failed"))?;
     if let Some(file) = &flags.report {
         write_text(file, &version::document().to_string())?;
     }
     if flags.quiet != Some(true) {
-        for warning in loaded.warnings {
+        for warning in loaded
+            .warnings
+            .into_iter()
+            .chain(tls.defect().map(|defect| defect.to_string()))
+        {
             io.warn(warning);
         }
         writeln!(io.out, "Configuration is valid!")?;
@@ -88,9 +99,8 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// Checks what a start needs on this machine besides free ports.
+/// Checks what a start needs on this machine besides certificates and free ports.
 fn check_start(config: &Config) -> Result<(), String> {
-    Tls::load(config).map_err(|error| error.to_string())?;
     let mut folders = config.data_dir.ancestors();
     if let Some(found) = folders.find(|path| path.exists())
         && !found.is_dir()

@@ -307,7 +307,11 @@ fn no_recovery_is_offered_that_could_lose_more_or_make_a_second_cluster() {
 fn certificate(ends: i64) -> Vec<CertificateFile> {
     let validity = Validity { begins: 0, ends };
     let path = "/etc/a.pem".into();
-    vec![CertificateFile { path, validity }]
+    vec![CertificateFile {
+        path,
+        validity,
+        is_ca: false,
+    }]
 }
 
 fn roots(ends: i64) -> Vec<Arc<CaRoot>> {

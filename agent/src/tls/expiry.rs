@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use tokio_rustls::rustls::{CertificateError, Error as TlsError};
 
+use super::authorities::Authority;
 use crate::config;
 use agent_client::tls::files;
 use agent_client::tls::pem::{self, Validity};
@@ -15,17 +16,22 @@ const DAY: i64 = 86_400;
 /// Time before the end of a certificate from which on the agent warns of it.
 const WARNING_PERIOD: i64 = 30 * DAY;
 
-/// A file with a certificate that this agent presents.
+/// The remedy for a CA that expires.
+pub const ROTATE_CA: &str = "add a new CA to the trusted ones of all agents, and after their reload replace the certificates of the old one";
+
+/// A file with a certificate that this agent presents, or with its CA.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFile {
     /// Its path.
     pub path: PathBuf,
     /// Validity period of the certificate.
     pub validity: Validity,
+    /// Whether it is the CA.
+    pub is_ca: bool,
 }
 
 /// The own certificates that the settings name, that of connections between agents first. Skips files that cannot be
-/// read, which prevent the start of the agent.
+/// read, which prevent the start of the agent. A CA that expires before the certificate that it has issued follows that one.
 pub fn certificate_files(tls: &config::Tls) -> Vec<CertificateFile> {
     let mut found: Vec<CertificateFile> = Vec::new();
     for interface in tls.interfaces() {
@@ -38,7 +44,21 @@ pub fn certificate_files(tls: &config::Tls) -> Vec<CertificateFile> {
             && found.iter().all(|file| file.path != *path)
         {
             let path = path.clone();
-            found.push(CertificateFile { path, validity });
+            found.push(CertificateFile {
+                path,
+                validity,
+                is_ca: false,
+            });
+            if let Some(ca) = Authority::of_own_certificate(interface)
+                && ca.validity.ends < validity.ends
+                && found.iter().all(|file| file.path != ca.path)
+            {
+                found.push(CertificateFile {
+                    path: ca.path,
+                    validity: ca.validity,
+                    is_ca: true,
+                });
+            }
         }
     }
     found
@@ -113,8 +133,13 @@ impl ExpiryWarnings {
             true => format!("expired at {date}, and other agents reject it"),
             false => format!("expires at {date}"),
         };
+        let remedy = if file.is_ca {
+            ROTATE_CA
+        } else {
+            "replace the file"
+        };
         Some(format!(
-            "the TLS certificate {path} {what}: replace the file, then run 'agent reload'"
+            "the TLS certificate {path} {what}: {remedy}, then run 'agent reload'"
         ))
     }
 }
@@ -131,6 +156,7 @@ mod tests {
         [CertificateFile {
             path: "a.pem".into(),
             validity: Validity { begins, ends },
+            is_ca: false,
         }]
     }
 

@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::CryptoProvider;
-use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::NoServerSessionStorage;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{
     ClientConfig, Error as TlsError, RootCertStore, ServerConfig, SupportedCipherSuite,
     SupportedProtocolVersion,
 };
 
+use agent_client::tls::ClientTls;
 use agent_client::tls::files::{self, Error};
-use agent_client::tls::{ChainVerifier, ClientTls};
 
+use super::authorities::Verifier;
 use super::auto_encrypt::{ClientVerifier, MeshRoots, OwnCertificate};
 use crate::config::{TlsInterface, TlsVersion};
 
@@ -38,17 +40,8 @@ pub(super) fn incoming(
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(versions(tls.min_version))
         .map_err(setup)?;
-    let files = match authorities(tls)? {
-        None => None,
-        Some(roots) => {
-            let builder = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
-            let builder = match tls.verify_incoming {
-                true => builder,
-                false => builder.allow_unauthenticated(),
-            };
-            Some(builder.build().map_err(|e| Error::Setup(e.to_string()))?)
-        }
-    };
+    let files = Verifier::load(tls, provider.clone())?;
+    let files = (!files.is_empty()).then(|| Arc::new(files) as Arc<dyn ClientCertVerifier>);
     let verifier =
         mesh.map(|mesh| Arc::new(ClientVerifier::new(files.clone(), mesh.clone(), provider)));
     let builder = match (&verifier, files) {
@@ -71,12 +64,29 @@ pub(super) fn incoming(
     Ok(Some(Incoming { config, verifier }))
 }
 
-/// Like [`incoming`], and negotiates HTTP/2, without which gRPC clients close the connection.
+/// Like [`incoming`], for applications. Without `verify_incoming` it requests no certificate, because an invalid one would
+/// end the handshake.
+pub(super) fn api(
+    tls: &TlsInterface,
+    own: Option<&Arc<OwnCertificate>>,
+) -> Result<Option<Incoming>, Error> {
+    if tls.verify_incoming {
+        return incoming(tls, own, None);
+    }
+    let without_authorities = TlsInterface {
+        ca_file: None,
+        ca_path: None,
+        ..tls.clone()
+    };
+    incoming(&without_authorities, own, None)
+}
+
+/// Like [`api`], and negotiates HTTP/2, without which gRPC clients close the connection.
 pub(super) fn grpc(
     tls: &TlsInterface,
     own: Option<&Arc<OwnCertificate>>,
 ) -> Result<Option<Arc<ServerConfig>>, Error> {
-    Ok(incoming(tls, own, None)?.map(|incoming| {
+    Ok(api(tls, own)?.map(|incoming| {
         let mut config = Arc::unwrap_or_clone(incoming.config);
         config.alpn_protocols = vec![b"h2".to_vec()];
         Arc::new(config)
@@ -101,8 +111,8 @@ pub(super) fn outgoing(
     certificate: ClientCertificate<'_>,
 ) -> Result<Arc<ClientConfig>, Error> {
     let provider = provider(tls)?;
-    let roots = authorities(tls)?.unwrap_or_else(|| Arc::new(RootCertStore::empty()));
-    let verifier = ChainVerifier::new(roots, Arc::clone(&provider), verify_name);
+    let mut verifier = Verifier::load(tls, provider.clone())?;
+    verifier.verifies_name = verify_name;
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(versions(tls.min_version))
         .map_err(setup)?

@@ -14,6 +14,7 @@ use agent_client::tls::issue::{Authority, Names, Pair, authority, certificate};
 use agent_env::{Listener, RealNet};
 
 mod auto_encrypt;
+mod trust;
 
 const DAY: Duration = Duration::from_secs(86_400);
 

@@ -1,0 +1,110 @@
+//! Which certificates vouch for others, and which an agent takes as its own.
+
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+
+use super::*;
+
+const MUTUAL: &str = "verify_outgoing = true verify_incoming = true";
+
+impl Files {
+    /// Saves a self-signed certificate in files called `name`, and adds it to `ca.pem`.
+    fn trust(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Pair {
+        let (mut params, key) = (
+            CertificateParams::new(["localhost".to_owned()]).unwrap(),
+            KeyPair::generate().unwrap(),
+        );
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, name);
+        change(&mut params);
+        let (cert, key) = (params.self_signed(&key).unwrap().pem(), key.serialize_pem());
+        self.write(&format!("{name}.pem"), &cert);
+        self.write(&format!("{name}-key.pem"), &key);
+        self.write(
+            "ca.pem",
+            &(fs::read_to_string(self.path("ca.pem")).unwrap() + &cert),
+        );
+        Pair { cert, key }
+    }
+}
+
+#[tokio::test]
+async fn only_a_valid_ca_vouches_for_others() {
+    let files = Files::new();
+    let expired = files.trust("expired", |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    });
+    let leaf = files.trust("leaf", |params| params.is_ca = IsCa::ExplicitNoCa);
+    files.issue(&expired, "server", "by-expired");
+    files.issue(&leaf, "server", "by-leaf");
+    let tls = |name| files.tls("ca", name, MUTUAL);
+    for (name, is_trusted) in [
+        ("client", true),
+        ("leaf", true),
+        ("by-expired", false),
+        ("by-leaf", false),
+    ] {
+        for (server, client) in [("server", name), (name, "server")] {
+            let result = connect(&tls(server), &tls(client)).await;
+            assert_eq!(
+                result.is_ok(),
+                is_trusted,
+                "{client} to {server}: {result:?}"
+            );
+        }
+    }
+    // The agents that are refused know why.
+    assert_eq!(tls("leaf").defect(), None);
+    assert!(matches!(tls("by-leaf").defect(), Some(Defect::NoCa(_))));
+    assert!(matches!(
+        tls("by-expired").defect(),
+        Some(Defect::ExpiredCa(_))
+    ));
+    let ca = &tls("by-expired").certificate_files()[1];
+    assert_eq!(ca.path, files.path("ca.pem"));
+    assert_eq!(expiry::date(ca.validity.ends), "2001-01-01T00:00:00Z");
+}
+
+#[test]
+fn reload_refuses_a_certificate_without_a_usage_that_the_agent_needs() {
+    let files = Files::new();
+    for (usage, role, settings, is_refused) in [
+        (ServerAuth, "server = true", MUTUAL, true),
+        (ClientAuth, "server = true", MUTUAL, true),
+        (ServerAuth, "", MUTUAL, true),
+        (ClientAuth, "", MUTUAL, false),
+        (ServerAuth, "server = true", "", false),
+    ] {
+        files.trust("renewed", |params| params.extended_key_usages = vec![usage]);
+        let [old, new] =
+            ["server", "renewed"].map(|name| files.config_with("ca", name, settings, role));
+        assert_eq!(
+            Tls::load(&old).unwrap().prepare(&new.tls).is_err(),
+            is_refused,
+            "{role} {settings}"
+        );
+        // An agent that has started with it can still reload other settings.
+        let started = Tls::load(&new).unwrap();
+        assert_eq!(started.defect().is_some(), is_refused);
+        assert!(started.prepare(&new.tls).is_ok());
+    }
+}
+
+#[tokio::test]
+async fn https_without_verify_incoming_serves_a_client_with_a_foreign_certificate() {
+    let files = Files::new();
+    let (listener, address) = listen().await;
+    let tls = files.tls("ca", "server", "");
+    tokio::spawn(serve_https(Https::new(listener, tls, Default::default())));
+    let foreign = ClientTls {
+        ca_file: Some(files.path("ca.pem")),
+        cert_file: Some(files.path("stranger.pem")),
+        key_file: Some(files.path("stranger-key.pem")),
+        ..ClientTls::default()
+    };
+    let client = Client::new(&format!("https://{address}")).unwrap();
+    let client = client.with_tls(&foreign, false).unwrap();
+    client.get("/v1/status/leader").await.unwrap();
+}
