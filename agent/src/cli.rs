@@ -57,6 +57,7 @@ mod top;
 mod troubleshoot;
 mod unsupported;
 mod validate;
+mod verb;
 pub mod version;
 mod watch;
 

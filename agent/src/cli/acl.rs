@@ -58,14 +58,6 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
 }
 
-/// Parses the sub-command of a group such as `acl token`, and the flags that its sub-commands share.
-fn parse<C: ValueEnum, F: Parser>(group: &str, args: &[String]) -> Result<(C, F), Failure> {
-    let (command, args) = command::parse::<C>(group, args)?;
-    let name = command::name(&command);
-    let flags = flags::parse(&format!("{group} {name}"), args)?;
-    Ok((command, flags))
-}
-
 /// Flags for the output of ACL resources.
 #[derive(Debug, Args)]
 struct FormatFlags {
@@ -286,6 +278,8 @@ impl GrantFlags {
             let datacenters: Vec<_> = datacenters.split(',').filter(|dc| !dc.is_empty()).collect();
             json!({ "ServiceName": name, "Datacenters": datacenters })
         });
+        let services: Vec<_> = services.collect();
+        narrow_identities(row, &services, io);
         append(row, "ServiceIdentities", services);
         for text in &self.node_identity {
             let Some((name, datacenter)) = text.split_once(':') else {
@@ -325,12 +319,44 @@ impl GrantFlags {
     }
 }
 
+/// Removes the service identities that a new one narrows or includes, and names those that stay beside a new one.
+fn narrow_identities(row: &mut Map<String, Value>, new: &[Value], io: &mut Io<'_>) {
+    let Some(Value::Array(identities)) = row.get_mut("ServiceIdentities") else {
+        return;
+    };
+    // An empty list stands for all datacenters.
+    let scope = |one: &Value| one["Datacenters"].as_array().cloned().unwrap_or_default();
+    let covers = |wide: &Value, narrow: &Value| {
+        let (wide, narrow) = (scope(wide), scope(narrow));
+        wide.is_empty() || (!narrow.is_empty() && narrow.iter().all(|one| wide.contains(one)))
+    };
+    identities.retain(|old| {
+        let name = text(old, "ServiceName");
+        let same: Vec<_> = new
+            .iter()
+            .filter(|one| text(one, "ServiceName") == name)
+            .collect();
+        let is_replaced = same.iter().any(|one| covers(old, one) || covers(one, old));
+        if !is_replaced && !same.is_empty() {
+            io.warn(format!(
+                "Warning: the service identity {name} also stays valid in: {}",
+                datacenters(old)
+            ));
+        }
+        !is_replaced
+    });
+}
+
 fn append(row: &mut Map<String, Value>, key: &str, more: impl IntoIterator<Item = Value>) {
     let mut list = match row.remove(key) {
         Some(Value::Array(list)) => list,
         _ => Vec::new(),
     };
-    list.extend(more);
+    for one in more {
+        if !list.contains(&one) {
+            list.push(one);
+        }
+    }
     if !list.is_empty() {
         row.insert(key.to_owned(), Value::Array(list));
     }

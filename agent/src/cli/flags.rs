@@ -24,6 +24,16 @@ pub(crate) struct Normal {
     pub(crate) unsupported: Vec<(String, String)>,
 }
 
+impl Normal {
+    /// Whether a flag is given with a value that is not empty, or as a switch that is on.
+    pub(crate) fn sets(&self, flag: &Arg) -> bool {
+        let unset = if is_switch(flag) { "false" } else { "" };
+        let given = self.args.iter().take_while(|arg| *arg != "--");
+        let mut given = given.filter_map(|arg| arg.strip_prefix("--")?.split_once('='));
+        given.any(|(name, value)| is_called(flag, name) && value != unset)
+    }
+}
+
 /// Why a command line was not normalised. The messages are Go's.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum FlagError {

@@ -6,7 +6,8 @@ use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, command, escape, flags, table};
+use super::verb::{self, Verb};
+use super::{CommandResult, Failure, Io, escape, table};
 use agent_client::{Client, Error, Response, escape_path};
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -23,11 +24,21 @@ enum Command {
     Read,
 }
 
+impl Verb for Command {
+    fn uses(self) -> &'static str {
+        match self {
+            Self::Delete => "name",
+            Self::Establish => "name meta peering-token",
+            Self::GenerateToken => "name meta server-external-addresses format",
+            Self::List => "format",
+            Self::Read => "name format",
+        }
+    }
+}
+
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("peering", args)?;
-    let name = command::name(&command);
-    let flags: Flags = flags::parse(&format!("peering {name}"), args)?;
+    let (command, flags) = verb::parse::<Command, Flags>("peering", args, io)?;
     if !matches!(flags.format.as_str(), "pretty" | "json") {
         let text = format!(
             "Invalid format, valid formats are {{pretty|json}}: {}",
@@ -62,10 +73,10 @@ struct Flags {
     /// Name of the peering
     #[arg(long, default_value = "")]
     name: String,
-    /// establish: peering token that the other cluster generated
+    /// Peering token that the other cluster generated
     #[arg(long, default_value = "")]
     peering_token: String,
-    /// generate-token: addresses at which the other cluster reaches this one's servers, separated by commas
+    /// Addresses at which the other cluster reaches this one's servers, separated by commas
     #[arg(long, default_value = "")]
     server_external_addresses: String,
 }

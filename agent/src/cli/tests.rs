@@ -12,6 +12,7 @@ mod connect;
 mod envoy;
 mod input;
 mod mesh;
+mod verbs;
 
 /// What a command did.
 #[derive(Debug, PartialEq)]

@@ -1,6 +1,6 @@
 //! Names that a release has published stay: programs are written against them. The list is `tests/releases/names.txt`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -157,7 +157,32 @@ fn no_released_name_is_gone() {
     };
     let list = read_source(LIST);
     let released = list.lines().filter(|line| !line.starts_with('#'));
-    let gone: Vec<_> = released.filter(|line| !exists(line)).collect();
+    let mut gone = Vec::new();
+    // The help of a sub-command leaves out the flags that only others of its group use. It must still know them.
+    let mut unlisted: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for line in released.filter(|line| !exists(line)) {
+        match line
+            .strip_prefix("flag agent ")
+            .and_then(|rest| rest.rsplit_once(' '))
+        {
+            Some((command, flag))
+                if command.starts_with("acl ") || command.starts_with("peering ") =>
+            {
+                unlisted
+                    .entry(command)
+                    .or_default()
+                    .push(format!("{flag}=false"));
+            }
+            _ => gone.push(line),
+        }
+    }
+    for (command, flags) in unlisted {
+        let words = command
+            .split(' ')
+            .chain(flags.iter().map(String::as_str))
+            .chain(["-help"]);
+        tests::run("agent", &words.collect::<Vec<_>>()).success();
+    }
     assert!(gone.is_empty(), "released names must stay: {gone:#?}");
 }
 

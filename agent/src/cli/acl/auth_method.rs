@@ -4,6 +4,7 @@ use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
+use super::super::verb::{self, Verb};
 use super::super::{CommandResult, Failure, Io, escape, flags};
 use super::resource::Resource;
 use super::{Call, FormatFlags, Lines, content, indented, text};
@@ -20,6 +21,26 @@ enum Command {
     Read,
     /// Updates an auth method
     Update,
+}
+
+impl Verb for Command {
+    fn uses(self) -> &'static str {
+        match self {
+            Self::Create => {
+                "name type display-name description max-token-ttl token-locality \
+                 token-name-format config kubernetes-host kubernetes-ca-cert \
+                 kubernetes-service-account-jwt format meta"
+            }
+            Self::Delete => "name",
+            Self::List => "format meta",
+            Self::Read => "name format meta",
+            Self::Update => {
+                "name type display-name description max-token-ttl token-locality \
+                 token-name-format config kubernetes-host kubernetes-ca-cert \
+                 kubernetes-service-account-jwt no-merge format meta"
+            }
+        }
+    }
 }
 
 /// Manages auth methods, which issue tokens to identities of Kubernetes or a JWT issuer.
@@ -65,7 +86,7 @@ struct Flags {
     /// Type kubernetes: JWT of a service account that may create TokenReviews
     #[arg(long)]
     kubernetes_service_account_jwt: Option<String>,
-    /// update: replace the auth method instead of merging the given fields into it
+    /// Replace the auth method instead of merging the given fields into it
     #[arg(long)]
     no_merge: Option<bool>,
 }
@@ -123,7 +144,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         path: "/v1/acl/auth-method",
         pretty,
     };
-    let (command, flags) = super::parse::<Command, Flags>("acl auth-method", args)?;
+    let (command, flags) = verb::parse::<Command, Flags>("acl auth-method", args, io)?;
     flags.format.check()?;
     let call = Call::new(&flags.api, &flags.server, io)?;
     let (name, format) = (&flags.name, &flags.format);

@@ -4,6 +4,7 @@ use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
+use super::super::verb::{self, Verb};
 use super::super::{CommandResult, Failure, Io, flags};
 use super::id::Kind;
 use super::resource::Resource;
@@ -21,6 +22,20 @@ enum Command {
     Read,
     /// Updates a binding rule
     Update,
+}
+
+impl Verb for Command {
+    fn uses(self) -> &'static str {
+        match self {
+            Self::Create => "method description selector bind-type bind-name bind-vars format meta",
+            Self::Delete => "id",
+            Self::List => "method format meta",
+            Self::Read => "id format meta",
+            Self::Update => {
+                "id description selector bind-type bind-name bind-vars no-merge format meta"
+            }
+        }
+    }
 }
 
 /// Manages binding rules, which grant privileges to the tokens of auth methods.
@@ -53,7 +68,7 @@ struct Flags {
     /// Variable of the bound templated policy: name=VALUE
     #[arg(long)]
     bind_vars: Vec<String>,
-    /// update: replace the binding rule instead of merging the given fields into it
+    /// Replace the binding rule instead of merging the given fields into it
     #[arg(long)]
     no_merge: Option<bool>,
 }
@@ -93,7 +108,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         path: "/v1/acl/binding-rule",
         pretty,
     };
-    let (command, flags) = super::parse::<Command, Flags>("acl binding-rule", args)?;
+    let (command, flags) = verb::parse::<Command, Flags>("acl binding-rule", args, io)?;
     flags.format.check()?;
     let mut call = Call::new(&flags.api, &flags.server, io)?;
     let format = &flags.format;

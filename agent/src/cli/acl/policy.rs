@@ -4,6 +4,7 @@ use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
+use super::super::verb::{self, Verb};
 use super::super::{CommandResult, Failure, Io, escape, flags};
 use super::id::Kind;
 use super::resource::Resource;
@@ -21,6 +22,25 @@ enum Command {
     Read,
     /// Updates a policy
     Update,
+}
+
+impl Verb for Command {
+    fn uses(self) -> &'static str {
+        match self {
+            Self::Create => "name description rules valid-datacenter format meta",
+            Self::Delete => "id name",
+            Self::List => "format meta",
+            Self::Read => "id name format meta",
+            Self::Update => "id name description rules valid-datacenter no-merge format meta",
+        }
+    }
+
+    fn refuses(self) -> &'static str {
+        match self {
+            Self::Delete => "rules valid-datacenter",
+            _ => "",
+        }
+    }
 }
 
 /// Manages policies.
@@ -47,7 +67,7 @@ struct Flags {
     /// Datacenter in which the policy is valid; may be repeated [default: all]
     #[arg(long)]
     valid_datacenter: Vec<String>,
-    /// update: replace the policy instead of merging the given fields into it
+    /// Replace the policy instead of merging the given fields into it
     #[arg(long)]
     no_merge: Option<bool>,
 }
@@ -81,7 +101,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         path: "/v1/acl/policy",
         pretty,
     };
-    let (command, flags) = super::parse::<Command, Flags>("acl policy", args)?;
+    let (command, flags) = verb::parse::<Command, Flags>("acl policy", args, io)?;
     flags.format.check()?;
     let (call, format) = (Call::new(&flags.api, &flags.server, io)?, &flags.format);
     match command {

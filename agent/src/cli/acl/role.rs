@@ -4,6 +4,7 @@ use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
+use super::super::verb::{self, Verb};
 use super::super::{CommandResult, Failure, Io, flags};
 use super::id::Kind;
 use super::resource::Resource;
@@ -21,6 +22,34 @@ enum Command {
     Read,
     /// Updates a role
     Update,
+}
+
+impl Verb for Command {
+    fn uses(self) -> &'static str {
+        match self {
+            Self::Create => {
+                "name description policy-id policy-name service-identity node-identity \
+                 templated-policy templated-policy-file var format meta"
+            }
+            Self::Delete => "id name",
+            Self::List => "format meta",
+            Self::Read => "id name format meta",
+            Self::Update => {
+                "id name description policy-id policy-name service-identity node-identity \
+                 templated-policy templated-policy-file var no-merge format meta"
+            }
+        }
+    }
+
+    fn refuses(self) -> &'static str {
+        match self {
+            Self::Delete => {
+                "policy-id policy-name service-identity node-identity templated-policy \
+                 templated-policy-file var"
+            }
+            _ => "",
+        }
+    }
 }
 
 /// Manages roles, which are named sets of policies and identities.
@@ -43,7 +72,7 @@ struct Flags {
     /// Description
     #[arg(long)]
     description: Option<String>,
-    /// update: replace the policies and identities of the role instead of adding to them
+    /// Replace the policies and identities of the role instead of adding to them
     #[arg(long)]
     no_merge: Option<bool>,
 }
@@ -76,7 +105,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         path: "/v1/acl/role",
         pretty,
     };
-    let (command, flags) = super::parse::<Command, Flags>("acl role", args)?;
+    let (command, flags) = verb::parse::<Command, Flags>("acl role", args, io)?;
     flags.format.check()?;
     let (call, format) = (Call::new(&flags.api, &flags.server, io)?, &flags.format);
     match command {

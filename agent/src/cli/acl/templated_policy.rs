@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
 use super::super::document_file::DocumentFile;
+use super::super::verb::{self, Verb};
 use super::super::{CommandResult, Failure, Io};
 use super::{Call, FormatFlags, GrantFlags, Lines, text};
 use agent_client::escape_path;
@@ -20,6 +21,16 @@ enum Command {
     Read,
 }
 
+impl Verb for Command {
+    fn uses(self) -> &'static str {
+        match self {
+            Self::List => "",
+            Self::Preview => "name var file",
+            Self::Read => "name",
+        }
+    }
+}
+
 /// Manages templated policies, which generate rules from variables.
 #[derive(Parser)]
 struct Flags {
@@ -32,18 +43,23 @@ struct Flags {
     /// Name of the templated policy
     #[arg(long, default_value = "")]
     name: String,
-    /// preview: variable of the templated policy: name:VALUE
+    /// Variable of the templated policy: name:VALUE
     #[arg(long)]
     var: Vec<String>,
-    /// preview: HCL or JSON file with the templated policy's name and variables
+    /// HCL or JSON file with the templated policy's name and variables
     #[arg(long, default_value = "")]
     file: String,
 }
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, flags) = super::parse::<Command, Flags>("acl templated-policy", args)?;
+    let (command, flags) = verb::parse::<Command, Flags>("acl templated-policy", args, io)?;
     flags.format.check()?;
+    if flags.format.meta == Some(true) {
+        io.warn(
+            "Warning: -meta has no effect, because templated policies have no indexes or hashes",
+        );
+    }
     let call = Call::new(&flags.api, &flags.server, io)?;
     match command {
         Command::List => {

@@ -4,9 +4,10 @@ use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
+use super::super::verb::{self, Verb};
 use super::super::{CommandResult, Failure, Io, flags};
 use super::id::Kind;
-use super::{Call, FormatFlags, GrantFlags, Lines, append, content, text};
+use super::{Call, FormatFlags, GrantFlags, Lines, append, content, datacenters, text};
 use agent_client::escape_path;
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -23,6 +24,45 @@ enum Command {
     Read,
     /// Updates a token
     Update,
+}
+
+impl Verb for Command {
+    fn uses(self) -> &'static str {
+        match self {
+            Self::Clone => "accessor-id id name description format meta",
+            Self::Create => {
+                "accessor-id secret name description local expires-ttl policy-id policy-name \
+                 service-identity node-identity templated-policy templated-policy-file var \
+                 role-id role-name append-policy-id append-policy-name append-role-id \
+                 append-role-name append-service-identity append-node-identity format meta"
+            }
+            Self::Delete => "accessor-id id",
+            Self::List => "format meta",
+            Self::Read => "accessor-id id self expanded format meta",
+            Self::Update => {
+                "accessor-id id secret name description local policy-id policy-name \
+                 service-identity node-identity templated-policy templated-policy-file var \
+                 role-id role-name append-policy-id append-policy-name append-role-id \
+                 append-role-name append-service-identity append-node-identity merge-policies \
+                 merge-roles merge-service-identities merge-node-identities format meta"
+            }
+        }
+    }
+
+    fn refuses(self) -> &'static str {
+        match self {
+            Self::Clone => {
+                "secret local expires-ttl policy-id policy-name service-identity node-identity \
+                 templated-policy templated-policy-file var role-id role-name"
+            }
+            Self::Delete => {
+                "self expires-ttl policy-id policy-name service-identity node-identity \
+                 templated-policy templated-policy-file var role-id role-name"
+            }
+            Self::Update => "self expires-ttl",
+            _ => "",
+        }
+    }
 }
 
 /// Manages ACL tokens.
@@ -42,7 +82,7 @@ struct Flags {
     /// Deprecated name of -accessor-id
     #[arg(long, default_value = "")]
     id: String,
-    /// create: secret ID of the token, a UUID [default: random]
+    /// Secret ID of the token, a UUID; it cannot be changed [default: random]
     #[arg(long, default_value = "")]
     secret: String,
     /// Human-readable name of the token
@@ -51,10 +91,10 @@ struct Flags {
     /// Description
     #[arg(long)]
     description: Option<String>,
-    /// create: make the token valid in this datacenter only
+    /// Make the token valid in this datacenter only; it cannot be changed
     #[arg(long)]
     local: Option<bool>,
-    /// create: lifetime of the token, such as 24h [default: unlimited]
+    /// Lifetime of the token, such as 24h [default: unlimited]
     #[arg(long, default_value = "")]
     expires_ttl: String,
     /// ID of a role, or a unique prefix of it; may be repeated
@@ -63,40 +103,40 @@ struct Flags {
     /// Name of a role; may be repeated
     #[arg(long)]
     role_name: Vec<String>,
-    /// update: add the given policies to the existing ones instead of replacing them
+    /// Add the given policies to the existing ones instead of replacing them
     #[arg(long)]
     merge_policies: Option<bool>,
-    /// update: add the given roles to the existing ones instead of replacing them
+    /// Add the given roles to the existing ones instead of replacing them
     #[arg(long)]
     merge_roles: Option<bool>,
-    /// update: add the given service identities to the existing ones instead of replacing them
+    /// Add the given service identities to the existing ones instead of replacing them
     #[arg(long)]
     merge_service_identities: Option<bool>,
-    /// update: add the given node identities to the existing ones instead of replacing them
+    /// Add the given node identities to the existing ones instead of replacing them
     #[arg(long)]
     merge_node_identities: Option<bool>,
-    /// update: ID of a policy to add; may be repeated
+    /// ID of a policy to add; may be repeated
     #[arg(long)]
     append_policy_id: Vec<String>,
-    /// update: name of a policy to add; may be repeated
+    /// Name of a policy to add; may be repeated
     #[arg(long)]
     append_policy_name: Vec<String>,
-    /// update: ID of a role to add; may be repeated
+    /// ID of a role to add; may be repeated
     #[arg(long)]
     append_role_id: Vec<String>,
-    /// update: name of a role to add; may be repeated
+    /// Name of a role to add; may be repeated
     #[arg(long)]
     append_role_name: Vec<String>,
-    /// update: service identity to add: SERVICE or SERVICE:DC1,DC2; may be repeated
+    /// Service identity to add: SERVICE or SERVICE:DC1,DC2; may be repeated
     #[arg(long)]
     append_service_identity: Vec<String>,
-    /// update: node identity to add: NODE:DATACENTER; may be repeated
+    /// Node identity to add: NODE:DATACENTER; may be repeated
     #[arg(long)]
     append_node_identity: Vec<String>,
-    /// read: print the token of this request
+    /// Print the token of this request
     #[arg(long = "self")]
     own: Option<bool>,
-    /// read: also print the content of the token's policies and roles
+    /// Also print the content of the token's policies and roles
     #[arg(long)]
     expanded: Option<bool>,
 }
@@ -120,6 +160,16 @@ impl Flags {
             if let Some(value) = value {
                 row.insert(key.to_owned(), json!(value));
             }
+        }
+    }
+
+    /// Sets the fields that an update may only repeat.
+    fn set_immutable(&self, row: &mut Map<String, Value>) {
+        if !self.secret.is_empty() {
+            row.insert("SecretID".to_owned(), json!(self.secret));
+        }
+        if flags::on(self.local) {
+            row.insert("Local".to_owned(), json!(true));
         }
     }
 
@@ -165,7 +215,7 @@ fn path(accessor: &str) -> String {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, flags) = super::parse::<Command, Flags>("acl token", args)?;
+    let (command, flags) = verb::parse::<Command, Flags>("acl token", args, io)?;
     flags.format.check()?;
     let call = Call::new(&flags.api, &flags.server, io)?;
     match command {
@@ -210,16 +260,13 @@ async fn create(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResul
     flags.grant(&mut body, call, io).await?;
     for (key, value) in [
         ("AccessorID", &flags.accessor_id),
-        ("SecretID", &flags.secret),
         ("ExpirationTTL", &flags.expires_ttl),
     ] {
         if !value.is_empty() {
             body.insert(key.to_owned(), json!(value));
         }
     }
-    if flags::on(flags.local) {
-        body.insert("Local".to_owned(), json!(true));
-    }
+    flags.set_immutable(&mut body);
     let body = Value::Object(body);
     let row = call
         .put("/v1/acl/token", &body, "Failed to create new token")
@@ -253,6 +300,7 @@ async fn update(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResul
         return Err(Failure::Message(failed));
     };
     flags.describe(&mut row);
+    flags.set_immutable(&mut row);
     let given = &flags.grants;
     for (key, merged, is_given) in [
         (
@@ -309,16 +357,21 @@ pub(super) fn pretty(row: &Value, with_meta: bool) -> String {
         lines.meta(row);
     }
     lines.grants(row);
-    for (key, title) in [
-        ("ExpandedPolicies", "Expanded Policies"),
-        ("ExpandedRoles", "Expanded Roles"),
-    ] {
-        let rows = row[key].as_array().into_iter().flatten();
-        lines.section(
-            title,
-            rows.map(|row| format!("{} - {}", text(row, "ID"), text(row, "Name"))),
-        );
-    }
+    let rows = |key: &str| row[key].as_array().into_iter().flatten();
+    let title = |row: &Value| format!("{} - {}", text(row, "ID"), text(row, "Name"));
+    let policies = rows("ExpandedPolicies").flat_map(|policy| {
+        let rules = text(policy, "Rules")
+            .lines()
+            .map(|rule| format!("   {}", rule.replace('\t', "  ")));
+        [
+            title(policy),
+            format!("   # Datacenters: {}", datacenters(policy)),
+        ]
+        .into_iter()
+        .chain(rules)
+    });
+    lines.section("Expanded Policies", policies);
+    lines.section("Expanded Roles", rows("ExpandedRoles").map(title));
     lines.text
 }
 

@@ -1,0 +1,157 @@
+//! Sub-commands that share their flags.
+
+use std::collections::BTreeSet;
+
+use super::*;
+
+const ID: &str = "a1b2c3d4-0000-4000-8000-000000000001";
+
+/// Serves as every kind of object.
+const OBJECT: &str = r#"{"ID":"i","Name":"n","Policies":[{"ID":"p"}],"Roles":[{"ID":"r"}],"NodeIdentities":[{"NodeName":"n"}],
+    "ServiceIdentities":[{"ServiceName":"web","Datacenters":["dc1","dc2"]},{"ServiceName":"db"}]}"#;
+
+/// Each group with the flags that its sub-commands need, where they have them.
+const GROUPS: [(&str, &str); 7] = [
+    ("acl auth-method", "-name -type"),
+    ("acl binding-rule", "-id -method"),
+    ("acl policy", "-name"),
+    ("acl role", "-name"),
+    ("acl templated-policy", "-name"),
+    (
+        "acl token",
+        "-id -policy-name -role-name -service-identity -node-identity",
+    ),
+    ("peering", "-name -peering-token"),
+];
+
+/// The flags in the help of a command, each with whether it takes a value.
+fn flags_of(command: &str) -> BTreeSet<(String, bool)> {
+    let help = completion::help(&command.split(' ').collect::<Vec<_>>());
+    let lines = help.lines().filter(|line| line.starts_with("  -"));
+    let flags = lines.map(|line| {
+        let mut words = line.split_whitespace();
+        (
+            words.next().unwrap().to_owned(),
+            words.next().is_some_and(|word| word.starts_with('<')),
+        )
+    });
+    flags.collect()
+}
+
+/// A flag with a valid value that ends in `digit`.
+fn given((flag, has_value): &(String, bool), digit: u8) -> String {
+    match flag.as_str() {
+        _ if !has_value => format!(" {flag}"),
+        "-format" => " -format=json".to_owned(),
+        _ if flag.ends_with("-id") => format!(" {flag}={}{digit}", &ID[..35]),
+        _ => format!(" {flag}=name:{digit}"),
+    }
+}
+
+#[test]
+fn every_flag_has_an_effect_or_is_named_and_only_those_with_an_effect_are_in_the_help() {
+    let of_all_commands = flags_of("catalog datacenters");
+    for (group, needed) in GROUPS {
+        let usage = ran(&format!("{group} -help"), &[]).out;
+        let verbs = usage
+            .lines()
+            .filter_map(|line| line.strip_prefix("    ")?.split(' ').next());
+        let commands: Vec<_> = verbs.map(|verb| format!("{group} {verb}")).collect();
+        let all: BTreeSet<_> = commands
+            .iter()
+            .flat_map(|command| flags_of(command))
+            .collect();
+        assert!(all.len() > of_all_commands.len(), "{usage}");
+        for command in commands {
+            let own = flags_of(&command);
+            let needed = own
+                .iter()
+                .filter(|(flag, _)| needed.split(' ').any(|one| one == flag));
+            let line = needed.fold(command.clone(), |line, flag| line + &given(flag, 1));
+            let answers = [(
+                200,
+                if command == "peering list" {
+                    "[]"
+                } else {
+                    OBJECT
+                },
+            ); 3];
+            let plain = ran(&line, &answers);
+            assert_eq!((plain.code, plain.err.as_str()), (0, ""), "{line}");
+            for flag in all.difference(&of_all_commands) {
+                let line = format!("{line}{}", given(flag, 2));
+                let with_flag = ran(&line, &answers);
+                assert_ne!(with_flag, plain, "{line}");
+                let is_named = with_flag
+                    .err
+                    .contains(&format!("{} has no effect on", flag.0));
+                assert_ne!(is_named, own.contains(flag), "{line}");
+                if is_named && with_flag.code == 0 {
+                    assert_eq!(
+                        Ran {
+                            err: String::new(),
+                            ..with_flag
+                        },
+                        plain,
+                        "{line}"
+                    );
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_flag_is_refused_only_where_ignoring_it_would_grant_or_delete_too_much() {
+    for (line, is_refused) in [
+        ("token clone -expires-ttl=1h", true),
+        ("token clone -policy-name=weak", true),
+        ("token clone -local", true),
+        ("token update -expires-ttl=1h", true),
+        ("token delete -policy-name=p", true),
+        ("token delete -append-role-name=r", true),
+        ("role delete -service-identity=web", true),
+        ("policy delete -valid-datacenter=dc2", true),
+        ("token clone -local=false -expires-ttl=", false),
+        ("token delete -format=json -description=d", false),
+        ("token read -policy-name=p", false),
+    ] {
+        let ran = ran(&format!("acl {line} -id={ID}"), &[(200, OBJECT)]);
+        assert_eq!(
+            (ran.code, ran.sent.is_empty()),
+            (u8::from(is_refused), is_refused),
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn a_narrower_service_identity_replaces_the_wider_one() {
+    for command in [
+        "role update -service-identity",
+        "token update -append-service-identity",
+        "token update -merge-service-identities -service-identity",
+    ] {
+        for (identity, wanted, warns) in [
+            ("web:dc2", r#""db"null "web"["dc2"]"#, false),
+            ("db:dc2", r#""web"["dc1","dc2"] "db"["dc2"]"#, false),
+            (
+                "web:dc3",
+                r#""web"["dc1","dc2"] "db"null "web"["dc3"]"#,
+                true,
+            ),
+        ] {
+            let ran = ran(
+                &format!("acl {command}={identity} -id={ID}"),
+                &[(200, OBJECT); 2],
+            );
+            let sent: serde_json::Value = serde_json::from_str(&ran.bodies[1]).unwrap();
+            let sent = sent["ServiceIdentities"].as_array().unwrap().iter();
+            let sent: Vec<_> = sent
+                .map(|one| format!("{}{}", one["ServiceName"], one["Datacenters"]))
+                .collect();
+            assert_eq!(sent.join(" "), wanted, "{command}");
+            assert_eq!(ran.err.contains("stays valid in: dc1, dc2"), warns);
+        }
+    }
+}
