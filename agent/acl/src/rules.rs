@@ -148,6 +148,22 @@ fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
         return Ok(());
     }
     let grant = grant(resource, &entry.node)?;
+    if let Some(earlier) = rules
+        .rules
+        .iter_mut()
+        .rfind(|rule| rule.resource == resource)
+    {
+        if earlier.grant != grant {
+            // The last one counts, as in Consul, but it lifts no denial.
+            earlier.grant = earlier.grant.and(grant);
+            let counts = earlier.grant.map_or("\"deny\"", |_| "the last value");
+            rules.ignore(
+                entry.at,
+                format!("{name} is set more than once, and only {counts} counts"),
+            );
+        }
+        return Ok(());
+    }
     rules.rules.push(Rule {
         resource,
         name: "".into(),
@@ -328,6 +344,20 @@ service "web" { policy = "Write" intentions = "" sentinel { code = "x" } }"#;
             "unknown key \"sentinel\" in the rule for service \"web\" is ignored (at 4:50)",
         ];
         assert_eq!(warnings, wanted);
+    }
+
+    #[test]
+    fn of_a_repeated_rule_the_last_counts_unless_one_denies() {
+        for (first, last, counts) in [
+            ("write", "read", "read"),
+            ("read", "write", "write"),
+            ("deny", "write", "deny"),
+            ("write", "deny", "deny"),
+        ] {
+            let twice = Rules::parse(&format!("acl = {first:?}\nACL = {last:?}")).unwrap();
+            let once = Rules::parse(&format!("acl = {counts:?}")).unwrap();
+            assert_eq!((&twice.rules, twice.warnings().len()), (&once.rules, 1));
+        }
     }
 
     #[test]
