@@ -326,3 +326,25 @@ fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
         status => Err(status),
     });
 }
+
+#[test]
+fn a_cached_blocking_query_returns_when_its_token_may_see_more() {
+    let cluster = server_and_client(WITH_ACLS, "");
+    let (server, client) = (&cluster["A"], cluster["B"].http());
+    server.wait_for_token(MANAGEMENT);
+    register(server, 1);
+    let (accessor, secret) = create_token(server, "db");
+    let index = server
+        .get(&format!("/v1/health/service/web?token={secret}"))
+        .index();
+    let path = format!("{WEB}&token={secret}&index={index}&wait=10m");
+    let watcher = std::thread::spawn(move || client.get(&path).expect("an answer"));
+    // The watcher has created the entry that waits.
+    wait_for_blocking_queries(server, 1);
+    let wider = json!({"Policies": [{"Name": "global-management"}]});
+    server.put(
+        &format!("/v1/acl/token/{accessor}?token={MANAGEMENT}"),
+        &wider.to_string(),
+    );
+    assert_eq!(instances(&watcher.join().expect("it returns")), 1);
+}

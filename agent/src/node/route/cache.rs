@@ -95,9 +95,15 @@ impl Node {
             return Box::pin(self.read_forwarded(query, options)).await;
         };
         let mut changes = entry.state.clone();
+        let refilterings = match &*changes.borrow() {
+            State::Known(known) => known.refilterings,
+            State::Loading | State::Failed(_) => 0,
+        };
         let has_result = |state: &State| match state {
             State::Loading => false,
-            State::Known(known) => known.reply.index > options.min_index,
+            State::Known(known) => {
+                known.reply.index > options.min_index || known.refilterings > refilterings
+            }
             State::Failed(_) => true,
         };
         let is_hit = has_result(&changes.borrow());
@@ -188,7 +194,9 @@ impl Node {
                 known.as_ref().is_some_and(Known::is_current),
                 next.is_current(),
             );
-            let has_changed = known.is_none_or(|known| known.reply.index != next.reply.index);
+            let has_changed = known.is_none_or(|known| {
+                known.reply.index != next.reply.index || known.refilterings != next.refilterings
+            });
             if has_changed {
                 self.resize_entry(&key, &state, next.bytes());
             }

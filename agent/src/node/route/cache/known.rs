@@ -16,15 +16,23 @@ pub(super) struct Known {
     pub(super) reply: Arc<Reply>,
     /// When the result was last known to be the leader's; `None` while a server with a leader confirms it.
     confirmed: Option<Instant>,
+    /// How often the result has changed under the same index, because the token's permissions have.
+    pub(super) refilterings: u64,
 }
 
 impl Known {
     /// What is known after a reply. That of a server without a leader never replaces a newer result.
     pub(super) fn after_reply(before: Option<&Self>, reply: Arc<Reply>, now: Instant) -> Self {
+        let refilterings = before.map_or(0, |before| {
+            let is_refiltered =
+                reply.index == before.reply.index && reply.answer != before.reply.answer;
+            before.refilterings + u64::from(is_refiltered)
+        });
         if is_current(&reply) {
             return Self {
                 reply,
                 confirmed: None,
+                refilterings,
             };
         }
         let confirmed = Some(earlier(now, reply.last_contact));
@@ -32,7 +40,11 @@ impl Known {
             Some(before) if reply.index <= before.reply.index => before,
             before => {
                 let confirmed = confirmed.max(before.and_then(|before| before.confirmed));
-                Self { reply, confirmed }
+                Self {
+                    reply,
+                    confirmed,
+                    refilterings,
+                }
             }
         }
     }
@@ -42,6 +54,7 @@ impl Known {
         Self {
             reply: self.reply.clone(),
             confirmed: self.confirmed.or(Some(earlier(now, LEADERLESS_TIME_MAX))),
+            refilterings: self.refilterings,
         }
     }
 
