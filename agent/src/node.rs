@@ -36,6 +36,7 @@ pub use route::CacheControl;
 pub use route::found::{Found, Version};
 pub use route::snapshot::Snapshot;
 pub(crate) use security::certificates::LeafWatch;
+pub(crate) use security::keyring::skipped_by_keyring;
 pub use security::tokens::TokenUse;
 pub(crate) use start::encryption as gossip_encryption;
 pub use start::{StartError, start, start_hollow};

@@ -96,7 +96,10 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         let body = Bytes::from(json!({ "Key": key.trim() }).to_string());
         let sent = client.request(method.clone(), "/v1/operator/keyring", body);
         let sent = sent.await.and_then(Response::success);
-        sent.map_err(Failure::because("error"))?;
+        let response = sent.map_err(Failure::because("error"))?;
+        if let Some(warning) = response.headers.get("X-Consul-Keyring-Warning") {
+            io.warn(String::from_utf8_lossy(warning.as_bytes()));
+        }
         return Ok(0);
     }
     writeln!(io.out, "==> Gathering installed encryption keys...")?;

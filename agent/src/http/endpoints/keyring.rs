@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::http::error::Error;
 use crate::http::request::Request;
-use crate::http::response::{Response, empty};
+use crate::http::response::{Response, Value, empty};
 use crate::http::unknown_fields::UnknownFields;
 use crate::http::{Api, Server, json};
-use crate::node::PoolKeys;
+use crate::node::{PoolKeys, skipped_by_keyring};
 use agent_gossip::{KeyText, KeyringOp};
 
 #[derive(Serialize)]
@@ -63,7 +63,12 @@ pub(crate) async fn handle<A: Api>(
     let pools = server.api().keyring(op.clone(), own_only).await?;
     refuse_errors(&pools)?;
     if op != KeyringOp::List {
-        return Ok(server.with_warning("/v1/operator/keyring", unknown, empty(StatusCode::OK)));
+        let mut response = empty(StatusCode::OK);
+        let members = [server.api().members(), server.api().wan_members()].concat();
+        if let Some(warning) = skipped_by_keyring(&members) {
+            response.set("X-Consul-Keyring-Warning", Value::Text(warning));
+        }
+        return Ok(server.with_warning("/v1/operator/keyring", unknown, response));
     }
     let views = pools.iter().map(|pool| View {
         wan: pool.wan,

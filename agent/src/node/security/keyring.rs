@@ -14,6 +14,9 @@ use agent_gossip::{Gossip, KeyringOp, Member, Status};
 /// Most members that are asked at the same time.
 const CONCURRENT_REQUESTS_MAX: usize = 32;
 
+/// Most members that a warning names. It is sent in a header.
+const SKIPPED_NAMES_MAX: usize = 8;
+
 /// Timeout of the request to another datacenter.
 const DATACENTER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
@@ -157,7 +160,31 @@ fn keys_of(answer: Answer) -> Result<Vec<PoolKeys>, Error> {
     }
 }
 
+/// The warning about failed members, whose keys are not changed; `None` if there are none.
+pub(crate) fn skipped_by_keyring(members: &[Arc<Member>]) -> Option<String> {
+    let mut failed = members
+        .iter()
+        .filter(|member| member.status == Status::Failed);
+    let names = failed
+        .by_ref()
+        .take(SKIPPED_NAMES_MAX)
+        .map(|member| member.name.escape_default().to_string());
+    let names = names.collect::<Vec<_>>().join(", ");
+    let more = match failed.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    (!names.is_empty()).then(|| format!(
+        "Failed members keep their old gossip keys: {names}{more}. Before you start one again, delete serf/*.keyring in its data directory, and set encrypt to the primary key"
+    ))
+}
+
 async fn ask_pool(gossip: &Gossip, op: &KeyringOp) -> Vec<(String, Result<Vec<String>, String>)> {
+    if *op != KeyringOp::List
+        && let Some(warning) = skipped_by_keyring(&gossip.members())
+    {
+        tracing::warn!(target: "agent", "{warning}");
+    }
     let alive = |member: &Arc<Member>| member.status == Status::Alive;
     let members = gossip.members().into_iter().filter(alive);
     let asked = members.map(|member| async move {
@@ -200,5 +227,32 @@ mod tests {
         assert!(pool.refusal(&op(KeyringOp::Remove, "old")).is_some());
         assert!(pool.refusal(&op(KeyringOp::Remove, "new")).is_none());
         assert!(pool.refusal(&op(KeyringOp::Install, "x")).is_none());
+    }
+
+    #[test]
+    fn failed_members_are_named() {
+        let member = |status: Status| {
+            Arc::new(Member {
+                name: status.to_string().as_str().into(),
+                id: uuid::Uuid::nil(),
+                addr: ([127, 0, 0, 1], 8301).into(),
+                generation: 1,
+                status,
+                tags: agent_gossip::Tags::default(),
+            })
+        };
+        let members = [Status::Alive, Status::Left, Status::Failed].map(member);
+        assert_eq!(skipped_by_keyring(&members[..2]), None);
+        assert!(
+            skipped_by_keyring(&members)
+                .unwrap()
+                .contains("keys: failed. ")
+        );
+        let many = vec![member(Status::Failed); SKIPPED_NAMES_MAX + 2];
+        assert!(
+            skipped_by_keyring(&many)
+                .unwrap()
+                .contains("failed and 2 more. ")
+        );
     }
 }
