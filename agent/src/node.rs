@@ -92,8 +92,8 @@ struct Inner {
     tls: Arc<Tls>,
     /// Tokens that the agent itself uses.
     tokens: arc_swap::ArcSwap<crate::config::Tokens>,
-    /// Held while `tokens` and their file are changed.
-    changing_tokens: std::sync::Mutex<()>,
+    /// Held while `tokens` and their file are changed. Contains the tokens of the last configuration.
+    changing_tokens: std::sync::Mutex<crate::config::Tokens>,
     /// Tokens that servers resolved for this client.
     token_cache: security::access::TokenCache,
     /// Services and checks that are registered with this agent.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 
-use super::rules::Rule;
 use super::{Access, Resource, Rules};
+use agent_state::name::fold;
 
 /// The default policy, for resources that no rule matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +27,8 @@ struct Names {
 pub struct Authorizer {
     default: DefaultPolicy,
     resources: BTreeMap<Resource, Names>,
+    /// The same rules with names in lower case, for resources that ignore case and have a rule with a capital.
+    folded: BTreeMap<Resource, Names>,
 }
 
 impl Authorizer {
@@ -34,13 +36,29 @@ impl Authorizer {
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a Rules>, default: DefaultPolicy) -> Self {
         let mut resources: BTreeMap<Resource, Names> = BTreeMap::new();
         for rule in rules.into_iter().flat_map(|rules| &rules.rules) {
-            resources.entry(rule.resource).or_default().add(rule);
+            resources
+                .entry(rule.resource)
+                .or_default()
+                .add(&rule.name, rule.is_prefix, rule.grant);
         }
-        Self { default, resources }
+        let caseless = resources
+            .iter()
+            .filter(|(resource, _)| resource.ignores_case());
+        let folded = caseless
+            .filter_map(|(resource, names)| Some((*resource, names.folded()?)))
+            .collect();
+        Self {
+            default,
+            resources,
+            folded,
+        }
     }
 
     /// Whether access to the resource with this name is allowed. An exact rule wins over a prefix rule, and a longer prefix
     /// over a shorter one. `name` is ignored for resources without names.
+    ///
+    /// A restriction covers every spelling of a name that has no exact rule, because the catalog ignores case. A grant
+    /// covers only its own spelling, because certificates of the mesh do not.
     ///
     /// For an intention with destination `*`, reading needs access to any destination, writing to all of them.
     pub fn allows(&self, resource: Resource, name: &str, access: Access) -> bool {
@@ -51,11 +69,38 @@ impl Authorizer {
             };
         }
         let name = if resource.is_named() { name } else { "" };
-        let rule = self
-            .resources
+        let names = self.resources.get(&resource);
+        if !self.allows_by(names, resource, name, access) {
+            return false;
+        }
+        let has_capitals = || self.folded.contains_key(&resource) || fold(name) != name;
+        !(resource.ignores_case() && has_capitals())
+            || names.is_some_and(|names| names.exact.contains_key(name))
+            || self.allows_ignoring_case(resource, name, access)
+    }
+
+    /// Whether the rules allow access if case is ignored, for a name whose spelling is unknown.
+    pub(super) fn allows_ignoring_case(
+        &self,
+        resource: Resource,
+        name: &str,
+        access: Access,
+    ) -> bool {
+        let names = self
+            .folded
             .get(&resource)
-            .and_then(|names| names.find(name));
-        match rule {
+            .or_else(|| self.resources.get(&resource));
+        self.allows_by(names, resource, &fold(name), access)
+    }
+
+    fn allows_by(
+        &self,
+        names: Option<&Names>,
+        resource: Resource,
+        name: &str,
+        access: Access,
+    ) -> bool {
+        match names.and_then(|names| names.find(name)) {
             Some(grant) => is_granted(grant, access),
             // Consul falls back to `operator` rules for these two.
             None if matches!(resource, Resource::Mesh | Resource::Peering) => {
@@ -107,18 +152,27 @@ fn is_granted(grant: Option<Access>, access: Access) -> bool {
 }
 
 impl Names {
-    fn add(&mut self, rule: &Rule) {
-        let merge = |grant: &mut Option<Access>| {
-            *grant = grant.zip(rule.grant).map(|(one, other)| one.max(other));
-        };
-        let name = rule.name.clone();
-        if rule.is_prefix {
-            let entry = self.prefixes.entry(name);
-            entry.and_modify(merge).or_insert(rule.grant);
+    fn add(&mut self, name: &str, is_prefix: bool, grant: Option<Access>) {
+        let merged = if is_prefix {
+            self.prefixes.entry(name.into()).or_insert(grant)
         } else {
-            let entry = self.exact.entry(name);
-            entry.and_modify(merge).or_insert(rule.grant);
+            self.exact.entry(name.into()).or_insert(grant)
+        };
+        *merged = merged.zip(grant).map(|(one, other)| one.max(other));
+    }
+
+    /// The rules with their names in lower case; `None` if that changes nothing.
+    fn folded(&self) -> Option<Self> {
+        let exact = self.exact.iter().map(|rule| (rule, false));
+        let all = exact.chain(self.prefixes.iter().map(|rule| (rule, true)));
+        if all.clone().all(|((name, _), _)| fold(name) == **name) {
+            return None;
         }
+        let mut folded = Self::default();
+        for ((name, grant), is_prefix) in all {
+            folded.add(&fold(name), is_prefix, *grant);
+        }
+        Some(folded)
     }
 
     /// The rule that applies to a name.

@@ -9,8 +9,8 @@ use agent_state::entries::{self, ConfigEntry, intentions};
 use agent_state::{
     AclCommand, Answer, CatalogVerb, Check, CheckStatus, Command, ConfigEntryCommand, Deregister,
     KvCommand, KvOp, KvRead, Node, PreparedQuery, PreparedQueryCommand, Query, Register,
-    RevisedTable, RevisionCommand, Scope, Service, Store, TxnError, TxnOp, TxnResult, Undo,
-    VirtualIpCommand,
+    RevisedTable, RevisionCommand, RowVersion, Scope, Service, Store, TxnError, TxnOp, TxnResult,
+    Undo, VirtualIpCommand,
 };
 use uuid::Uuid;
 
@@ -53,7 +53,8 @@ impl ResolvedToken {
                 RevisionCommand::Purge(scope) | RevisionCommand::Undo(Undo { scope, .. }) => {
                     match (scope.table, scope.is_prefix) {
                         (RevisedTable::Entries, true) => self.need(Resource::Operator, "", Write),
-                        _ => self.check_history(scope),
+                        (RevisedTable::Entries, false) => self.check_entry_versions(store, scope),
+                        (RevisedTable::Keys, _) => self.check_history(scope),
                     }
                 }
                 RevisionCommand::Configure(_) | RevisionCommand::Expire(_) => Err(internal()),
@@ -79,10 +80,33 @@ impl ResolvedToken {
         }
     }
 
-    /// `name` is `KIND/NAME`.
+    /// `name` is `KIND/NAME`, in lower case.
     pub(super) fn check_entry_history(&self, name: &str) -> Result<(), Denied> {
         let (kind, name) = name.split_once('/').unwrap_or((name, ""));
-        config_entry_permissions::need(self, kind, name, Write)
+        config_entry_permissions::need_write_ignoring_case(self, kind, name)
+    }
+
+    /// Needs write access to a config entry in each spelling that its history shows.
+    fn check_entry_versions(&self, store: &Store, scope: &Scope) -> Result<(), Denied> {
+        self.check_history(scope)?;
+        for version in store.versions(scope) {
+            if let RowVersion::Entry(row) = version {
+                config_entry_permissions::need(self, &row.kind, &row.name, Write)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Needs write access to a config entry, also in the spelling of the stored one.
+    fn check_entry_name(&self, store: &Store, kind: &str, name: &str) -> Result<(), Denied> {
+        config_entry_permissions::need(self, kind, name, Write)?;
+        let (kind, name) = (kind.to_owned(), name.to_owned());
+        match store.query(&Query::Entry { kind, name }) {
+            Answer::Entries(rows) => rows.iter().try_for_each(|row| {
+                config_entry_permissions::need(self, &row.kind, &row.name, Write)
+            }),
+            _ => Ok(()),
+        }
     }
 
     fn check_kv(&self, command: &KvCommand) -> Result<(), Denied> {
@@ -235,7 +259,7 @@ impl ResolvedToken {
     fn check_entry(&self, store: &Store, step: &ConfigEntryCommand) -> Result<(), Denied> {
         match step {
             ConfigEntryCommand::Set { entry, .. } => {
-                config_entry_permissions::need(self, &entry.kind, &entry.name, Write)?;
+                self.check_entry_name(store, &entry.kind, &entry.name)?;
                 // Whoever sends requests to a service must be able to read it.
                 entries::destinations(entry)
                     .iter()
@@ -243,7 +267,7 @@ impl ResolvedToken {
                 self.check_intention_ids(store, entry)
             }
             ConfigEntryCommand::Delete { kind, name, .. } => {
-                config_entry_permissions::need(self, kind, name, Write)
+                self.check_entry_name(store, kind, name)
             }
         }
     }

@@ -79,6 +79,24 @@ pub(super) fn need(
     }
 }
 
+/// Requires write access to an entry whose name is only known in lower case.
+pub(super) fn need_write_ignoring_case(
+    holder: &ResolvedToken,
+    kind: &str,
+    name: &str,
+) -> Result<(), Denied> {
+    let may = |resource| holder.may_ignoring_case(resource, name, Access::Write);
+    // The wildcard needs access to every name.
+    if name != "*"
+        && resource(kind, Access::Write)
+            .filter(|resource| resource.ignores_case())
+            .is_some_and(may)
+    {
+        return Ok(());
+    }
+    need(holder, kind, name, Access::Write)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

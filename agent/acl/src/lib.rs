@@ -20,7 +20,7 @@ mod validate;
 
 pub use authorizer::{Authorizer, DefaultPolicy};
 pub use query_permissions::HIDDEN_SECRET;
-pub use resolved_token::{Denied, ResolvedToken, SharedResolvedToken, TokenRules};
+pub use resolved_token::{Denied, ResolvedToken, SharedResolvedToken, TokenRules, templates_of};
 pub use resolver::Resolver;
 pub use rules::{Invalid, RULES_BYTES_MAX, Rules};
 pub use templates::{TEMPLATES, Template, is_name, template};
@@ -101,6 +101,18 @@ impl Resource {
             Resource::Service => "service",
             Resource::Session => "session",
         }
+    }
+
+    /// Whether names that differ in case are one object in the state.
+    fn ignores_case(self) -> bool {
+        matches!(
+            self,
+            Resource::Intention
+                | Resource::Node
+                | Resource::Query
+                | Resource::Service
+                | Resource::Session
+        )
     }
 
     /// Whether rules for it have a name or a prefix, as in `key "a" { ... }`.

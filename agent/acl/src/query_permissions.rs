@@ -283,11 +283,18 @@ impl ResolvedToken {
     fn filter_entry_history(&self, answer: &mut RevisionAnswer) -> bool {
         let may = |name: &String| self.check_entry_history(name).is_ok();
         // Entries have their names in the case in which rules name them.
-        let sees = |one: &Difference| match one.before.as_ref().or(one.after.as_ref()) {
-            Some(RowVersion::Entry(row)) => {
-                config_entry_permissions::may(self, &row.kind, &row.name, Write)
-            }
-            _ => may(&one.name),
+        let sees = |one: &Difference| {
+            may(&one.name)
+                && one
+                    .before
+                    .iter()
+                    .chain(&one.after)
+                    .all(|version| match version {
+                        RowVersion::Entry(row) => {
+                            config_entry_permissions::may(self, &row.kind, &row.name, Write)
+                        }
+                        RowVersion::Key(_) => true,
+                    })
         };
         match answer {
             RevisionAnswer::Off => false,

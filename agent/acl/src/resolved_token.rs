@@ -1,5 +1,6 @@
 //! A resolved token: its identity and its permissions.
 
+use std::slice;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -43,26 +44,28 @@ fn gather(acl: &Acl, grants: &AclGrants, datacenter: &str, rules: &mut Vec<Strin
     let policies = grants.policies.iter().filter_map(|id| acl.policy(id));
     let policies = policies.filter(|policy| here(&policy.datacenters));
     rules.extend(policies.map(|policy| policy.rules.clone()));
-    let mut render = |name: &str, variable: &str| {
+    for (name, variable, _) in templates_of(grants).filter(|(_, _, datacenters)| here(datacenters))
+    {
         // Names are validated on write, so rendering only fails for templates that this version does not know.
-        let text = template(name).and_then(|template| template.render(variable).ok());
-        rules.extend(text);
-    };
-    for identity in &grants.service_identities {
-        if here(&identity.datacenters) {
-            render("builtin/service", &identity.service_name);
-        }
+        rules.extend(template(name).and_then(|template| template.render(variable).ok()));
     }
-    for identity in &grants.node_identities {
-        if identity.datacenter == datacenter {
-            render("builtin/node", &identity.node_name);
-        }
-    }
-    for policy in &grants.templated_policies {
-        if here(&policy.datacenters) {
-            render(&policy.template_name, &policy.name);
-        }
-    }
+}
+
+/// The identities and templated policies in `grants`, each as the name of its template, its variable and its datacenters.
+pub fn templates_of(grants: &AclGrants) -> impl Iterator<Item = (&str, &str, &[String])> {
+    let services = grants.service_identities.iter();
+    let services = services.map(|one| ("builtin/service", &*one.service_name, &*one.datacenters));
+    let nodes = grants.node_identities.iter();
+    let nodes = nodes.map(|one| {
+        (
+            "builtin/node",
+            &*one.node_name,
+            slice::from_ref(&one.datacenter),
+        )
+    });
+    let templated = grants.templated_policies.iter();
+    let templated = templated.map(|one| (&*one.template_name, &*one.name, &*one.datacenters));
+    services.chain(nodes).chain(templated)
 }
 
 /// A denied request, with Consul's error text.
@@ -139,6 +142,11 @@ impl ResolvedToken {
     /// See [`Authorizer::allows`].
     pub fn may(&self, resource: Resource, name: &str, access: Access) -> bool {
         self.authorizer.allows(resource, name, access)
+    }
+
+    /// Whether the rules allow access if case is ignored.
+    pub(super) fn may_ignoring_case(&self, resource: Resource, name: &str, access: Access) -> bool {
+        self.authorizer.allows_ignoring_case(resource, name, access)
     }
 
     /// See [`Authorizer::allows_all`].

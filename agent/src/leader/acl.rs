@@ -111,6 +111,19 @@ impl AclDuty {
         })
     }
 
+    /// Warns if the configured initial management token is among tokens that are being deleted.
+    pub fn warn_of_deletion(&self, acl: &Acl, accessors: &[uuid::Uuid]) {
+        if acl
+            .token_of(&self.initial_management.0)
+            .is_some_and(|token| accessors.contains(&token.accessor))
+        {
+            tracing::warn!(
+                target: "acl",
+                "the next leader creates the deleted management token again: change acl.tokens.initial_management of all servers, restart them, and then delete the token if it exists"
+            );
+        }
+    }
+
     /// Creates the configured initial management token if it is missing. Each leader checks this once, and again after
     /// a snapshot was restored. So an administrator can delete the token, and somebody who has lost all tokens can
     /// start a server with a new one.
@@ -235,6 +248,22 @@ mod tests {
         let token = store.acl().token_of("other").unwrap();
         assert_eq!(token.grants.policies, [GLOBAL_MANAGEMENT]);
         assert_eq!(next(&second, &store, &mut checked_restore), None);
+    }
+
+    #[test]
+    fn an_initial_token_without_its_policy_stays_revoked_under_a_new_leader() {
+        let (mut store, duty) = (Store::default(), duty("s"));
+        duty.set_supported(true);
+        let step = next(&duty, &store, &mut None).unwrap();
+        apply(&mut store, step);
+        let mut token = Box::new(AclToken::clone(&store.acl().token_of("s").unwrap()));
+        token.grants.policies.clear();
+        let cas = token.modify_index;
+        assert_eq!(
+            apply(&mut store, AclCommand::SetToken { token, cas }),
+            Outcome::Done
+        );
+        assert_eq!(next(&duty, &store, &mut None), None);
     }
 
     #[test]

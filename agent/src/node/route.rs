@@ -132,7 +132,7 @@ impl Node {
                 _ => Err(Error::Unknown),
             };
         }
-        self.fetch_primary_token().await;
+        self.fetch_primary_token_for(bytes).await;
         let answer = self
             .retry_while_leaderless(deadline, || async move {
                 match &self.inner.server {

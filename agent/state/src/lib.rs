@@ -7,6 +7,7 @@
 pub mod encoding;
 pub mod entries;
 pub mod filter;
+pub mod name;
 mod store;
 
 pub use store::*;

@@ -10,10 +10,13 @@ use tests::{Cluster, Http, Reply, SERVERS};
 
 mod consul_snapshot;
 mod dns;
+mod letter_case;
+mod lifecycle;
 mod login;
 mod matrix;
 mod replication;
 mod restore;
+mod round_trips;
 mod sync;
 mod tokens;
 
@@ -213,6 +216,31 @@ impl AclServer {
 
     fn http(&self) -> Http {
         self.cluster["A"].http()
+    }
+
+    /// Sends a request to a path below `/v1/` with this token. `Null` stands for no body.
+    fn send(&self, token: &str, method: &str, path: &str, body: &Value) -> Reply {
+        let sign = if path.contains('?') { '&' } else { '?' };
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        request(
+            &self.cluster,
+            "A",
+            method,
+            &format!("/v1/{path}{sign}token={token}"),
+            &body,
+        )
+    }
+
+    /// As [`Self::send`], with the management token. The request must succeed.
+    #[track_caller]
+    fn manage(&self, method: &str, path: &str, body: &Value) -> Value {
+        let reply = self.send(MANAGEMENT_TOKEN, method, path, body);
+        assert_eq!(reply.status, 200, "{method} {path}: {}", reply.text());
+        serde_json::from_str(&reply.text()).unwrap_or_default()
     }
 
     /// Runs a command with the management token.

@@ -33,7 +33,18 @@ mod templates;
 mod tokens;
 
 /// Fields of ACL objects that the server sets, and that programs send back.
-const IGNORED_FIELDS: &[&str] = &["hash", "createtime", "authmethod", "templateid", "id"];
+const IGNORED_FIELDS: &[&str] = &[
+    "hash",
+    "createtime",
+    "authmethod",
+    "templateid",
+    "id",
+    "expandedpolicies",
+    "expandedroles",
+    "agentacldefaultpolicy",
+    "agentacldownpolicy",
+    "resolvedbyagent",
+];
 
 /// Handles all routes under `/v1/acl/`.
 pub(crate) async fn handle<A: Api>(

@@ -17,7 +17,7 @@ use crate::http::request::{Params, Request};
 use crate::http::response::{Body, Response, Value, empty};
 use crate::http::result_filter::ResultFilter;
 use crate::http::{Api, Server, Settings};
-use agent_acl::{Access, Resource};
+use agent_acl::Resource;
 use agent_gossip::{JoinError, Member};
 use agent_state::filter::schema;
 use agent_types::coordinate::Coordinate;
@@ -244,10 +244,8 @@ pub(crate) fn metrics_stream<A: Api>(server: &Server<A>) -> Response {
         line.push(b'\n');
         Some((Bytes::from(line), (metrics, gauges, false)))
     });
-    let lines = lines
-        .take_until(server.shutdown().clone().cancelled_owned())
-        .take_until(server.until_denied(Access::Read));
-    let mut response = Response::new(StatusCode::OK, Body::Stream(lines.boxed()));
+    let lines = lines.take_until(server.shutdown().clone().cancelled_owned());
+    let mut response = Response::new(StatusCode::OK, Body::Stream(server.until_denied(lines)));
     response.set("Content-Type", Value::Static("application/json"));
     response
 }
@@ -299,10 +297,8 @@ pub(crate) fn monitor<A: Api>(server: &Server<A>, request: &Request) -> Result<R
     let lines = server
         .process()
         .follow_log(level, request.params.is_set("logjson"));
-    let lines = lines
-        .take_until(server.shutdown().clone().cancelled_owned())
-        .take_until(server.until_denied(Access::Read));
-    let mut response = Response::new(StatusCode::OK, Body::Stream(lines.boxed()));
+    let lines = lines.take_until(server.shutdown().clone().cancelled_owned());
+    let mut response = Response::new(StatusCode::OK, Body::Stream(server.until_denied(lines)));
     let kind = Value::Static("text/plain; charset=utf-8");
     response.set("Content-Type", kind);
     Ok(response)

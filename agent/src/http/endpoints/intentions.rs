@@ -23,6 +23,7 @@ use agent_acl::{Access, Resource};
 use agent_state::entries::intentions::{self, Decision, End, Intention, IntentionRequest};
 use agent_state::entries::{self};
 use agent_state::filter::schema::Schema;
+use agent_state::name::is_same_name;
 use agent_state::{Answer, ConfigEntry, ConfigEntryCommand, GraphAnswer, GraphQuery, Query};
 
 /// Maximum number of attempts when the config entry is modified concurrently.
@@ -116,7 +117,7 @@ async fn by_id<A: Api>(
     if request.method == "PUT" {
         let known = known.ok_or_else(unknown)?;
         let wanted = decode(server, &mut request).await?;
-        if known.destination != wanted.destination {
+        if !is_same_name(&known.destination, &wanted.destination) {
             return Err(Error::internal(
                 "Cannot modify Destination partition/namespace/name for an intention once it exists.",
             ));
@@ -147,7 +148,7 @@ fn unknown() -> Error {
 async fn show_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
     let (found, headers) = list(server, &request.params).await?;
-    let exact = |one: &&Intention| one.source == source && one.destination == destination;
+    let exact = |one: &&Intention| one.is_between(source, destination);
     let found = found.iter().find(exact).ok_or_else(unknown)?;
     Ok(headers.add_to(server.json(&request.params, &found.show())))
 }
@@ -156,12 +157,18 @@ async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<R
     let (source, destination) = ends(&request.params)?;
     let (source, destination) = (source.to_owned(), destination.to_owned());
     let body = decode(server, &mut request).await?;
+    let mut meta = Map::new();
     if !body.meta.is_empty() {
-        // A program that changes what it has read sends the metadata of the config entry back.
+        // A program that changes what it has read sends the metadata back.
         let found = entries_now(server).await?;
-        let entry = found.iter().find(|entry| entry.name == destination);
-        let known = entry.map(|entry| entries::show(entry)["Meta"].take());
-        if known != Some(Value::Object(body.meta)) {
+        let all = intentions::all(&found);
+        let own = all.iter().find(|one| one.is_between(&source, &destination));
+        let sent = Value::Object(body.meta);
+        if own.is_some_and(|own| own.show()["Meta"] == sent) {
+            meta = sent.as_object().cloned().unwrap_or_default();
+        } else if entry_of(&found, &destination)
+            .is_none_or(|entry| entries::show(entry)["Meta"] != sent)
+        {
             return Err(Error::internal(
                 "Meta must not be specified, or should be unchanged: it belongs to the service-intentions config entry",
             ));
@@ -171,7 +178,7 @@ async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<R
         source,
         destination,
         id: String::new(),
-        meta: Map::new(),
+        meta,
         ..body
     };
     put(server, &wanted, false).await?;
@@ -331,6 +338,13 @@ async fn entries_now<A: Api>(server: &Server<A>) -> Result<Vec<Arc<ConfigEntry>>
     }
 }
 
+/// The config entry with the intentions of a destination.
+fn entry_of<'a>(all: &'a [Arc<ConfigEntry>], destination: &str) -> Option<&'a ConfigEntry> {
+    all.iter()
+        .map(Arc::as_ref)
+        .find(|entry| is_same_name(&entry.name, destination))
+}
+
 /// Adds or replaces an intention in its destination's config entry.
 async fn put<A: Api>(
     server: &Server<A>,
@@ -340,16 +354,14 @@ async fn put<A: Api>(
     may_change(server, &wanted.destination)?;
     for _ in 0..TRIES {
         let found = entries_now(server).await?;
-        let exists =
-            |one: &Intention| one.source == wanted.source && one.destination == wanted.destination;
+        let exists = |one: &Intention| one.is_between(&wanted.source, &wanted.destination);
         if only_new && intentions::all(&found).iter().any(exists) {
             return Err(Error::internal(format!(
                 "Duplicate intention found: {} => {}",
                 wanted.source, wanted.destination
             )));
         }
-        let entry = found.iter().find(|entry| entry.name == wanted.destination);
-        let entry = entry.map(|entry| &**entry);
+        let entry = entry_of(&found, &wanted.destination);
         let cas = Some(entry.map_or(0, |entry| entry.modify_index));
         let entry = intentions::put(entry, wanted).map_err(refused)?;
         let entry = Box::new(entry);
@@ -369,8 +381,8 @@ async fn remove<A: Api>(
     may_change(server, destination)?;
     for _ in 0..TRIES {
         let found = entries_now(server).await?;
-        let Some(entry) = found.iter().find(|entry| entry.name == destination) else {
-            return Ok(());
+        let Some(entry) = entry_of(&found, destination) else {
+            return refuse_hidden(server, destination).await;
         };
         let cas = Some(entry.modify_index);
         let step = match intentions::remove(entry, &gone).map_err(refused)? {
@@ -389,6 +401,22 @@ async fn remove<A: Api>(
         }
     }
     Err(contended())
+}
+
+/// Fails if a destination has an entry that the token cannot read, because its name has another letter case.
+async fn refuse_hidden<A: Api>(server: &Server<A>, destination: &str) -> Result<(), Error> {
+    let (kind, name) = (intentions::KIND.to_owned(), destination.to_owned());
+    let reply = server
+        .api()
+        .read(Query::Entry { kind, name }, ReadOptions::default())
+        .await?;
+    if reply.filtered {
+        let text = format!(
+            "Permission denied: the intentions of {destination:?} are stored in another letter case, for which the token has no permission"
+        );
+        return Err(crate::node::Error::Denied(text).into());
+    }
+    Ok(())
 }
 
 fn refused(error: entries::Error) -> Error {

@@ -6,6 +6,9 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::stream::{BoxStream, Stream};
+use futures::{FutureExt as _, StreamExt as _};
 use hyper::StatusCode;
 
 use super::route::{
@@ -168,7 +171,7 @@ fn agent_permission(route: AgentRoute) -> Permission {
 }
 
 /// Time between two checks of the token of an endless response.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks for handlers of routes that are `Permission::CheckedByHandler`.
 impl<A: Api> Server<A> {
@@ -206,26 +209,35 @@ impl<A: Api> Server<A> {
         Ok(response)
     }
 
-    /// Waits until the request's token no longer allows access to this agent. Ends endless responses.
+    /// Ends an endless response when its token may no longer read this agent.
     pub(in crate::http) fn until_denied(
         &self,
-        access: Access,
-    ) -> impl Future<Output = ()> + Send + use<A> {
-        let server = self.for_datacenter(self.datacenter());
-        async move {
-            if !server.settings().acl {
-                return std::future::pending().await;
-            }
-            loop {
-                tokio::time::sleep(RECHECK_INTERVAL).await;
-                let now = server.with_current_permissions().await;
-                let name = &server.settings().node_name;
-                let checked = now.and_then(|now| now.authorize(Resource::Agent, name, access));
-                if checked.is_err_and(|error| error.status == StatusCode::FORBIDDEN) {
-                    return;
-                }
-            }
+        lines: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> BoxStream<'static, Bytes> {
+        if !self.settings().acl {
+            return lines.boxed();
         }
+        let server = self.for_datacenter(self.datacenter());
+        // A server knows without a request. No line waits for one, because the log matters most in an outage.
+        let lines = lines.take_while(move |_| {
+            let is_denied =
+                server.settings().server && server.is_denied().now_or_never() == Some(true);
+            std::future::ready(!is_denied)
+        });
+        let server = self.for_datacenter(self.datacenter());
+        let denied = async move {
+            while !server.is_denied().await {
+                tokio::time::sleep(RECHECK_INTERVAL).await;
+            }
+        };
+        lines.take_until(denied).boxed()
+    }
+
+    async fn is_denied(&self) -> bool {
+        let now = self.with_current_permissions().await;
+        let checked =
+            now.and_then(|now| now.authorize(Resource::Agent, &self.settings().node_name, Read));
+        checked.is_err_and(|error| error.status == StatusCode::FORBIDDEN)
     }
 
     /// Whether the request's token may read this. Used to filter lists.

@@ -16,8 +16,7 @@ use authority::follow_primary_ca;
 use agent_env::{Backoff, Random};
 use agent_state::{Answer, Command, ConfigEntry, ConfigEntryCommand, Outcome, Query};
 
-/// Longest wait for a change in the primary datacenter. Entries are compared again after it, because an older snapshot may
-/// have been restored here.
+/// Longest wait for a change in the primary datacenter. Entries are compared again after it.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Pause after a failure, plus a random time of up to the same length.
@@ -149,6 +148,7 @@ pub(in crate::node) async fn replicate_from_primary(node: Node, what: Replicated
     let datacenter = &node.inner.config.primary_datacenter;
     let (mut position, mut last_error) = (Position::default(), String::new());
     let mut pauses = RetryPauses::new();
+    let mut restores = server.shared.watch_restores();
     loop {
         if !server.leads() {
             position = Position::default();
@@ -158,18 +158,30 @@ pub(in crate::node) async fn replicate_from_primary(node: Node, what: Replicated
         // The replication token may have changed.
         let primary = node.with_replication_token().for_datacenter(datacenter);
         let of_index = |index| Position { index, until_ms: 0 };
-        let result = match what {
-            Replicated::ConfigEntries => {
-                let copied = copy_entries(&node, server, &primary, position.index).await;
-                copied.map(of_index)
+        let step = async {
+            match what {
+                Replicated::ConfigEntries => {
+                    let copied = copy_entries(&node, server, &primary, position.index).await;
+                    copied.map(of_index)
+                }
+                Replicated::Acl => {
+                    let copied = copy_acl(&node, server, &primary, position.index).await;
+                    copied.map(of_index)
+                }
+                Replicated::CertificateAuthority => {
+                    follow_primary_ca(&node, server, &primary, position).await
+                }
             }
-            Replicated::Acl => {
-                let copied = copy_acl(&node, server, &primary, position.index).await;
-                copied.map(of_index)
-            }
-            Replicated::CertificateAuthority => {
-                follow_primary_ca(&node, server, &primary, position).await
-            }
+        };
+        let result = tokio::select! {
+            biased;
+            // The snapshot may have rows that the primary datacenter has deleted, such as tokens.
+            Ok(()) = restores.changed() => None,
+            result = step => Some(result),
+        };
+        let Some(result) = result else {
+            position = Position::default();
+            continue;
         };
         match result {
             Ok(now) => {

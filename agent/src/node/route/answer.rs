@@ -25,7 +25,13 @@ impl Node {
             && let Some(secret) = request.token_to_resolve()
         {
             let node = self.with_caller(Caller::Token(secret.into()));
-            node.fetch_primary_token().await;
+            if let Request::WithToken { request, .. } = &request
+                && let Request::Propose(command) = &**request
+            {
+                node.fetch_primary_token_for(command).await;
+            } else {
+                node.fetch_primary_token().await;
+            }
         }
         let (caller, request) = match request {
             Request::WithToken { token, request } => (Caller::Token(token.0.into()), *request),

@@ -98,6 +98,10 @@ impl Server {
             let limit = deadline.min(Instant::now() + INITIAL_TOKEN_TIME_MAX);
             let _ = tokio::time::timeout_at(limit, self.acl_duty.settled()).await;
         }
+        if *caller != Caller::Agent && Stamped::is_acl(&command) && self.leads() {
+            // A new leader may not have applied the rows yet that forbid a bootstrap.
+            Box::pin(self.up_to_date(deadline)).await?;
+        }
         let (command, is_bootstrap) = match self.admit(caller, command)? {
             Admitted::Command(command) => (command, false),
             Admitted::Bootstrap(command) => (command, true),

@@ -29,7 +29,8 @@ use agent_gossip::KeyringOp;
 use agent_gossip::affiliation::CLUSTER;
 use agent_gossip::{Member, Status};
 use agent_state::{
-    ANONYMOUS_SECRET, Acl, AclCommand, AclPolicy, AclToken, Command, Outcome, Query, Stamped, Store,
+    ANONYMOUS_SECRET, Acl, AclBindingRule, AclCommand, AclPolicy, AclToken, Command, Outcome,
+    Query, Stamped, Store,
 };
 use agent_types::Secret;
 use primary::PrimaryTokens;
@@ -39,6 +40,9 @@ const CACHED_TOKENS_MAX: usize = 4096;
 
 /// Longest secret that is remembered as unknown. Anybody can send one, and real ones have 36 bytes.
 const UNKNOWN_SECRET_BYTES_MAX: usize = 256;
+
+/// Longest time for which a secret is remembered as unknown. Its token may be created or replicated at any moment.
+const UNKNOWN_TTL_MAX: Duration = Duration::from_secs(1);
 
 /// Error message while a server without ACL support is in the cluster.
 pub(in crate::node) const OLD_SERVER: &str = "a server in this cluster runs a version without ACL support, and would stop at this command: upgrade it first";
@@ -112,6 +116,12 @@ impl Authorizer {
         if let Some(why) = agent_acl::invalid_step(step, self.env.clock.unix_ms()) {
             return Some(why);
         }
+        if let AclCommand::SetToken { token, cas: 0 }
+        | AclCommand::SetNamedToken { token, cas: 0, .. } = step
+        {
+            return exposed_secret(acl, token)
+                .map(|field| format!("Invalid Token: {field} is already in use"));
+        }
         if let AclCommand::SetMethod { method, .. } = step {
             let settings = AuthMethodConfig::of(method).ok()?;
             let checked = settings
@@ -126,6 +136,25 @@ impl Authorizer {
         };
         // The state machine refuses a rule for a method that does not exist.
         let method = acl.method(&rule.auth_method)?;
+        // A stored rule is accepted back, also if its method no longer maps the claims that it uses.
+        let is_unchanged = |old: &Arc<AclBindingRule>| {
+            (
+                old.id,
+                &old.selector,
+                &old.bind_type,
+                &old.bind_name,
+                &old.bind_vars,
+            ) == (
+                rule.id,
+                &rule.selector,
+                &rule.bind_type,
+                &rule.bind_name,
+                &rule.bind_vars,
+            )
+        };
+        if acl.rules_of(&method.name).iter().any(is_unchanged) {
+            return None;
+        }
         check_binding_rule(method, rule).err().map(String::from)
     }
 
@@ -178,6 +207,18 @@ impl Authorizer {
             allows_insecure_jwks: config.acl.enable_insecure_jwks,
         })
     }
+}
+
+/// The field of a new token that would make a secret equal to another token's accessor ID, which `acl:read` shows.
+fn exposed_secret(acl: &Acl, token: &AclToken) -> Option<&'static str> {
+    let accessor = token.accessor.to_string();
+    if [accessor.to_uppercase(), accessor]
+        .iter()
+        .any(|text| acl.token_of(text).is_some())
+    {
+        return Some("AccessorID");
+    }
+    acl.token(&token.secret.parse().ok()?).map(|_| "SecretID")
 }
 
 /// Cache of resolved tokens on a client, by secret id.
@@ -410,7 +451,10 @@ impl Node {
             let expired = |holder: &SharedResolvedToken| holder.is_expired(now_ms);
             !known.holder.as_ref().is_some_and(expired)
         });
-        let is_fresh = |known: &CachedToken| known.since.elapsed() < acl.token_ttl;
+        let is_fresh = |known: &CachedToken| {
+            let age = known.since.elapsed();
+            age < acl.token_ttl && (known.holder.is_some() || age < UNKNOWN_TTL_MAX)
+        };
         match known {
             Some(known) if is_fresh(&known) => found_or_denied(known.holder),
             // Use the expired entry now, and refresh it in the background.
@@ -470,14 +514,14 @@ impl Node {
             holder.map(Arc::new).map_err(Error::from)
         };
         match (self.inner.config.acl.down_policy, known) {
-            (DownPolicy::Allow, _) => holder(unrestricted_rules()),
+            (DownPolicy::Allow, _) => holder(allow_all_rules()),
             (DownPolicy::ExtendCache | DownPolicy::AsyncCache, Some(known)) => {
                 found_or_denied(known.holder)
             }
             (DownPolicy::Deny | DownPolicy::ExtendCache | DownPolicy::AsyncCache, _) => {
                 let no_rules = TokenRules {
                     rules: Vec::new(),
-                    ..unrestricted_rules()
+                    ..allow_all_rules()
                 };
                 if error == Error::acl_disabled() {
                     // ACLs are being turned on, and no token exists yet: the default policy decides.
@@ -501,11 +545,12 @@ fn is_response(error: &Error) -> bool {
     )
 }
 
-/// The rules for `down_policy = "allow"`.
-fn unrestricted_rules() -> TokenRules {
+/// The rules for `down_policy = "allow"`. They deny access to ACLs, or anybody could get secrets that outlast the outage.
+fn allow_all_rules() -> TokenRules {
+    let [management, _] = AclPolicy::builtin();
     TokenRules {
         accessor: uuid::Uuid::nil(),
-        rules: AclPolicy::builtin().map(|policy| policy.rules).to_vec(),
+        rules: vec![management.rules, "acl = \"deny\"".to_owned()],
         expires_ms: None,
     }
 }
@@ -525,7 +570,7 @@ impl Server {
             return Ok(None);
         };
         if authorizer.resolves_in_primary(store.acl()) {
-            return authorizer.primary_holder(store.acl(), secret).map(Some);
+            return authorizer.primary_holder(store, secret).map(Some);
         }
         let now_ms = authorizer.env.clock.unix_ms();
         let holder = authorizer.resolver.resolve(store.acl(), secret, now_ms);
@@ -554,7 +599,7 @@ impl Server {
         }
         let store = self.shared.load();
         if authorizer.resolves_in_primary(store.acl()) {
-            let granted = authorizer.primary_rules(store.acl(), secret);
+            let granted = authorizer.primary_rules(&store, secret);
             return granted.map(Answer::TokenRules);
         }
         let now_ms = authorizer.env.clock.unix_ms();
@@ -606,7 +651,14 @@ impl Server {
                 }),
                 (None, AclCommand::Bootstrap { reset, .. }) => {
                     *reset = authorizer.reset_index();
+                    if ![0, *reset].contains(&store.acl().reset_index()) {
+                        return Ok(Admitted::Refused(store.acl().bootstrap_refusal()));
+                    }
                     return Ok(Admitted::Bootstrap(stamped.encode()));
+                }
+                (None, AclCommand::DeleteTokens(accessors)) => {
+                    self.acl_duty.warn_of_deletion(store.acl(), accessors);
+                    None
                 }
                 (None, _) => None,
             },

@@ -266,7 +266,7 @@ impl Logins {
 }
 
 fn method(store: &Store, name: &str) -> Result<Arc<AclMethod>, Error> {
-    let found = store.acl().method(name).cloned();
+    let found = store.acl().method_named(name).cloned();
     found.ok_or_else(|| Error::Denied(format!("ACL not found: auth method {name:?} not found")))
 }
 

@@ -1,6 +1,7 @@
 //! The agent's own tokens: changes at run time, and their optional storage in the data directory.
 
 use std::path::PathBuf;
+use std::sync::PoisonError;
 
 use crate::config::Tokens;
 use crate::node::{Error, Node};
@@ -38,6 +39,18 @@ impl TokenUse {
         })
     }
 
+    /// The name in `acl.tokens` and in the HTTP path.
+    fn name(self) -> &'static str {
+        match self {
+            TokenUse::Agent => "agent",
+            TokenUse::AgentRecovery => "agent_recovery",
+            TokenUse::Files => "config_file_service_registration",
+            TokenUse::Default => "default",
+            TokenUse::Dns => "dns",
+            TokenUse::Replication => "replication",
+        }
+    }
+
     fn secret_mut(self, tokens: &mut Tokens) -> &mut Secret {
         match self {
             TokenUse::Agent => &mut tokens.agent,
@@ -59,15 +72,10 @@ const ALL: [TokenUse; 6] = [
     TokenUse::Replication,
 ];
 
-/// The configured tokens, replaced by those that were set through the API and stored in `file`.
-pub(in crate::node) fn with_persisted(
-    disk: &dyn Disk,
-    file: &std::path::Path,
-    configured: &Tokens,
-) -> Tokens {
-    let mut tokens = configured.clone();
+/// The tokens that were set through the API and stored in `file`.
+fn read_persisted(disk: &dyn Disk, file: &std::path::Path) -> Tokens {
     if !disk.exists(file) {
-        return tokens;
+        return Tokens::default();
     }
     let read = disk.read(file).map_err(|error| error.to_string());
     let persisted = read.and_then(|bytes| {
@@ -78,22 +86,14 @@ pub(in crate::node) fn with_persisted(
             false => error.to_string(),
         })
     });
-    match persisted {
-        Ok(mut persisted) => {
-            for each in ALL {
-                let persisted = std::mem::take(each.secret_mut(&mut persisted));
-                if !persisted.0.is_empty() {
-                    *each.secret_mut(&mut tokens) = persisted;
-                }
-            }
-        }
-        Err(error) => tracing::error!(
+    persisted.unwrap_or_else(|error| {
+        tracing::error!(
             target: "acl",
             "cannot read {}, using the tokens of the configuration instead of those set through the API: {error}",
             file.display()
-        ),
-    }
-    tokens
+        );
+        Tokens::default()
+    })
 }
 
 impl Node {
@@ -117,7 +117,7 @@ impl Node {
             return Ok(());
         };
         // Configured tokens stay out of the file, or a reload could no longer change them.
-        let mut persisted = with_persisted(&*self.inner.env.disk, &file, &Tokens::default());
+        let mut persisted = read_persisted(&*self.inner.env.disk, &file);
         *token_use.secret_mut(&mut persisted) = Secret(secret.to_owned());
         let text = serde_json::to_vec(&persisted).map_err(|e| Error::Refused(e.to_string()))?;
         let written = write_atomic(&*self.inner.env.disk, &file, &text);
@@ -129,13 +129,38 @@ impl Node {
         })
     }
 
-    /// Applies the tokens of a configuration, except those that were set through the API and stored.
+    /// Applies the tokens of a configuration. A token from the API stays if it is persisted, or if its key has not changed.
     pub(in crate::node) fn reload_tokens(&self, configured: &Tokens) {
-        let _one = self.inner.changing_tokens.lock();
-        let tokens = match self.tokens_file() {
-            Some(file) => with_persisted(&*self.inner.env.disk, &file, configured),
-            None => configured.clone(),
-        };
+        let mut last = self
+            .inner
+            .changing_tokens
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let mut before = std::mem::replace(&mut *last, configured.clone());
+        let mut active = Tokens::clone(&self.inner.tokens.load());
+        let read = |file: PathBuf| read_persisted(&*self.inner.env.disk, &file);
+        let mut persisted = self.tokens_file().map(read).unwrap_or_default();
+        let mut tokens = configured.clone();
+        for each in ALL {
+            let [before, active, persisted, token] =
+                [&mut before, &mut active, &mut persisted, &mut tokens]
+                    .map(|all| each.secret_mut(all));
+            let (kept, origin) = if !persisted.0.is_empty() {
+                (persisted, "persisted")
+            } else if !active.0.is_empty() && before == token {
+                (active, "set")
+            } else {
+                continue;
+            };
+            if !token.0.is_empty() && token != kept {
+                let name = each.name();
+                tracing::warn!(
+                    target: "acl",
+                    "acl.tokens.{name} is not used, because another token was {origin} through the API. To use it, run 'agent acl set-agent-token {name} \"\"', and then 'agent reload'"
+                );
+            }
+            std::mem::swap(token, kept);
+        }
         self.set_tokens(tokens);
         self.local().retry_denied();
     }

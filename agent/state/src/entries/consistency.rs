@@ -12,6 +12,7 @@ use super::chain::{ChainRequest, EntryLookup, compile, is_http};
 use super::intentions::ANY;
 use super::together;
 use super::validation::{list, text};
+use crate::name::is_same_name;
 
 type Checked = Result<(), String>;
 
@@ -158,7 +159,7 @@ fn affected(change: ProposedChange<'_>, found: &dyn EntryLookup) -> AffectedEntr
             }
             affected.ingress = found.of_kind("ingress-gateway");
             affected.ingress.retain(|gateway| {
-                services_of(gateway).any(|service| is(text(service, "Name"), change.name))
+                services_of(gateway).any(|service| is_same_name(text(service, "Name"), change.name))
             });
             affected
                 .intentions
@@ -252,11 +253,6 @@ impl AffectedEntries {
     }
 }
 
-/// Compares two names, ignoring case.
-fn is(one: &str, other: &str) -> bool {
-    one.to_lowercase() == other.to_lowercase()
-}
-
 /// Services of an ingress gateway's listeners.
 fn services_of(gateway: &Value) -> impl Iterator<Item = &Value> {
     let listeners = list(gateway, "Listeners").iter();
@@ -267,7 +263,7 @@ fn services_of(gateway: &Value) -> impl Iterator<Item = &Value> {
 pub(crate) fn leads_to(kind: &str, entry: &Value, service: &str) -> bool {
     let destinations = destinations(kind, entry);
     let mut names = destinations.iter().map(|to| text(to, "Service"));
-    names.any(|name| is(name, service))
+    names.any(|name| is_same_name(name, service))
 }
 
 /// The parts of a router, splitter or resolver that say where requests go, each with the field `Service`.

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::chain::{ChainRequest, EntryLookup, compile};
 use super::intentions::ANY;
 use super::validation::{list, text};
+use crate::name::is_same_name;
 
 /// Kind of ingress gateways.
 pub const INGRESS: &str = "ingress-gateway";
@@ -109,7 +110,7 @@ pub fn gateways_for(
             INGRESS => ingress(entry, found, &known, &mut rows),
             _ => terminating(entry, found, &known, &mut rows),
         }
-        rows.iter().any(|row| is(&row.service, service))
+        rows.iter().any(|row| is_same_name(&row.service, service))
     };
     let stand = entries.iter().filter(stands);
     stand.map(|entry| text(entry, "Name").to_owned()).collect()
@@ -121,10 +122,6 @@ pub fn named_by_terminating(entry: &Value) -> impl Iterator<Item = &str> {
     names
         .map(|service| text(service, "Name"))
         .filter(|name| *name != ANY)
-}
-
-fn is(one: &str, other: &str) -> bool {
-    one.to_lowercase() == other.to_lowercase()
 }
 
 fn is_destination(service: &str, found: &dyn EntryLookup) -> bool {
@@ -180,7 +177,9 @@ fn ingress(
     }
     for one in wild {
         let named = |known: &RegisteredService| {
-            let same = |row: &GatewayService| row.port == one.port && is(&row.service, &known.name);
+            let same = |row: &GatewayService| {
+                row.port == one.port && is_same_name(&row.service, &known.name)
+            };
             rows[before..].iter().any(same)
         };
         let meant = known
@@ -255,8 +254,12 @@ fn terminating(
         .filter(|entry| entry.get("Destination").is_some());
     meant.extend(destinations.map(|entry| text(entry, "Name").to_owned()));
     meant.sort();
-    meant.dedup_by(|a, b| is(a, b));
-    meant.retain(|name| !rows[before..].iter().any(|row| is(&row.service, name)));
+    meant.dedup_by(|a, b| is_same_name(a, b));
+    meant.retain(|name| {
+        !rows[before..]
+            .iter()
+            .any(|row| is_same_name(&row.service, name))
+    });
     rows.extend(meant.into_iter().map(|service| GatewayService {
         service,
         from_wildcard: true,
@@ -275,7 +278,7 @@ fn api(entry: &Value, found: &dyn EntryLookup, rows: &mut Vec<GatewayService>) {
             let here = |parent: &Value| {
                 let section = text(parent, "SectionName");
                 text(parent, "Kind") == API
-                    && is(text(parent, "Name"), name)
+                    && is_same_name(text(parent, "Name"), name)
                     && (section.is_empty() || section == text(listener, "Name"))
             };
             if !list(route, "Parents").iter().any(here) {

@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use super::ConfigEntry;
 use super::validation::{list, matches, text};
 use super::{Error, body, read};
+use crate::name::is_same_name;
 
 /// Kind of the config entries.
 pub const KIND: &str = "service-intentions";
@@ -103,7 +104,12 @@ impl Intention {
 
     /// Whether it applies to connections to this service.
     pub fn is_to(&self, destination: &str) -> bool {
-        self.destination == destination || self.destination == ANY
+        is_same_name(&self.destination, destination) || self.destination == ANY
+    }
+
+    /// Whether it has these two ends. The case of the source matters, because proxies compare it with certificates.
+    pub fn is_between(&self, source: &str, destination: &str) -> bool {
+        self.source == source && is_same_name(&self.destination, destination)
     }
 
     /// Describes the intention in the format of Consul's `authorize` endpoint.
@@ -259,7 +265,11 @@ pub fn deciding<'a>(
 pub fn decide(entries: &[Arc<ConfigEntry>], source: &str, destination: &str) -> Option<Decision> {
     // An entry without sources asks all of them for a JWT.
     let for_all_sources = |name: &str| {
-        let fields = body(entries.iter().find(|entry| entry.name == name)?);
+        let fields = body(
+            entries
+                .iter()
+                .find(|entry| is_same_name(&entry.name, name))?,
+        );
         (list(&fields, "Sources").is_empty() && needs_jwt(&fields)).then(|| Decision {
             allowed: false,
             has_permissions: false,

@@ -186,6 +186,17 @@ impl Store {
         self.tables.revisions.state.settings.as_ref()
     }
 
+    /// All versions of the one row that a scope names: those in the history, and the current one.
+    pub fn versions(&self, scope: &Scope) -> Vec<RowVersion> {
+        let old = self
+            .tables
+            .revisions
+            .within(scope)
+            .filter_map(Revision::before);
+        old.chain(self.tables.current((scope.table, scope.name.as_str())))
+            .collect()
+    }
+
     /// Whether the history has ever been on, so that the log may have commands that release 0.3.0 cannot read.
     pub fn has_used_revisions(&self) -> bool {
         self.tables.revisions.is_used()

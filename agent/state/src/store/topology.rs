@@ -15,6 +15,7 @@ use crate::entries::consistency::{self, CHAIN};
 use crate::entries::gateways::{self, INGRESS, RegisteredService, SERVERS};
 use crate::entries::intentions::{ANY, Intention};
 use crate::entries::validation::{list, text};
+use crate::name::is_same_name;
 
 /// Service kind of sidecar proxies.
 pub const CONNECT_PROXY: &str = "connect-proxy";
@@ -184,7 +185,7 @@ impl MeshCatalog {
     fn ends_of(&self, service: &str) -> impl Iterator<Item = &MeshEndpoint> {
         self.ends
             .iter()
-            .filter(move |end| is(&end.service, service))
+            .filter(move |end| is_same_name(&end.service, service))
     }
 
     fn has(&self, service: &str) -> bool {
@@ -248,7 +249,7 @@ impl Connections {
     /// Adds a service if intentions allow the connection, or some of its requests.
     fn by_intention(&mut self, service: &str, other: &str, decision: &Decision) {
         let may = decision.allowed || decision.has_permissions;
-        if !may || is(other, SERVERS) || is(other, service) {
+        if !may || is_same_name(other, SERVERS) || is_same_name(other, service) {
             return;
         }
         let source = match decision {
@@ -414,14 +415,10 @@ fn leading_to(service: &str, found: &dyn EntryLookup) -> BTreeSet<String> {
         match compile(&request, "consul", found) {
             Ok(chain) => chain.leads_to(service),
             // Entries from old logs may be inconsistent.
-            Err(_) => is(name, service),
+            Err(_) => is_same_name(name, service),
         }
     });
     doors
-}
-
-fn is(one: &str, other: &str) -> bool {
-    one.to_lowercase() == other.to_lowercase()
 }
 
 #[cfg(test)]

@@ -1,9 +1,11 @@
 //! ACL replication: a secondary datacenter copies policies, roles and tokens from the primary one.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
-use tests::{Cluster, Http, Reply, eventually};
+use tests::{Cluster, Connection, Http, Reply, eventually};
 
 use super::MANAGEMENT_TOKEN;
 use super::login::issuer::Issuer;
@@ -80,6 +82,53 @@ impl Datacenters {
         start(&mut dc2, "A", "dc2", acl);
         start(&mut dc2, "D", "dc2", acl);
         Self::joined(dc1, dc2)
+    }
+
+    /// Starts one server in each datacenter, that of `dc2` with these further `acl` settings.
+    fn of_servers(acl: &str) -> Self {
+        let (mut dc1, mut dc2) = (Cluster::new(), Cluster::new());
+        start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
+        start(
+            &mut dc2,
+            "A",
+            "dc2",
+            &format!("{acl} {}", settings_without_token_replication("")),
+        );
+        dc1["A"].wait_for_token(MANAGEMENT_TOKEN);
+        let both = Self::joined(dc1, dc2);
+        both.wait_for_replication();
+        both
+    }
+
+    /// Creates an ACL object in the primary datacenter.
+    fn create(&self, kind: &str, body: &Value) -> Value {
+        json_of(&put(
+            &self.primary(),
+            &format!("/v1/acl/{kind}"),
+            MANAGEMENT_TOKEN,
+            body,
+        ))
+    }
+
+    /// Waits until `dc2` responds to the management token with this status.
+    fn wait_for_status(&self, path: &str, wanted: u16) {
+        eventually(path, || {
+            match get(&self.secondary(), path, MANAGEMENT_TOKEN).status {
+                status if status == wanted => Ok(()),
+                status => Err(status),
+            }
+        });
+    }
+
+    /// Deletes an object in the primary datacenter, and waits until `dc2` responds to its path with this status.
+    fn delete(&self, path: &str, status: u16) {
+        json_of(
+            &self
+                .primary()
+                .delete(&with(path, MANAGEMENT_TOKEN))
+                .expect("an answer"),
+        );
+        self.wait_for_status(path, status);
     }
 
     fn joined(dc1: Cluster, dc2: Cluster) -> Self {
@@ -443,4 +492,84 @@ fn a_secondary_cannot_bootstrap_a_primary_without_acls_and_denies_what_it_cannot
         "{}",
         refused.text()
     );
+}
+
+#[test]
+fn a_token_outlives_its_policy_and_the_down_policy_grants_no_access_to_acls() {
+    let mut both = Datacenters::of_servers(r#"token_ttl = "1h" down_policy = "allow""#);
+    let policy = both.create("policy", &json!({"Name": "unused"}));
+    let policy = format!("/v1/acl/policy/{}", text(&policy, "ID"));
+    let links = json!({"Policies": [{"Name": "unused"}, {"Name": "global-management"}]});
+    let secret = text(&both.create("token", &links), "SecretID");
+    both.wait_for_status(&policy, 200);
+    let secondary = both.secondary();
+    let write = |token: &str| is_200(&put(&secondary, "/v1/kv/a", token, &json!(1)));
+    assert_eq!(write(&secret), Ok(()));
+    both.delete(&policy, 404);
+    assert_eq!(write(&secret), Ok(()));
+
+    both.dc1["A"].kill();
+    eventually("the down policy applies", || write("invented"));
+    assert_eq!(get(&secondary, "/v1/snapshot", "invented").status, 403);
+}
+
+#[test]
+fn bad_news_overtakes_a_write_that_waits_for_a_silent_primary() {
+    let both = Datacenters::of_servers(r#"token_ttl = "1ms""#);
+    let secondary = both.secondary();
+    let token = both.create(
+        "token",
+        &json!({"Policies": [{"Name": "global-management"}]}),
+    );
+    let secret = text(&token, "SecretID");
+    let node = json!({"Node": "e", "Address": "127.0.0.9"});
+    eventually("the deregistration is applied first", || {
+        both.dc1["A"].signal(Signal::CONT);
+        is_200(&put(&secondary, "/v1/catalog/register", &secret, &node))?;
+        both.dc1["A"].signal(Signal::STOP);
+        let mut other =
+            Connection::open(secondary.address, Duration::from_millis(300)).expect("it listens");
+        let waits = other
+            .request("PUT", &with("/v1/kv/a", MANAGEMENT_TOKEN), b"1")
+            .is_err();
+        is_200(&put(&secondary, "/v1/catalog/deregister", &secret, &node))?;
+        let still_waits = waits && other.late_reply(Duration::from_millis(1)).is_err();
+        still_waits
+            .then_some(())
+            .ok_or("the other write was first".to_owned())
+    });
+}
+
+#[test]
+fn a_secondary_revives_no_token_at_a_restore_and_refuses_a_bootstrap_after_its_promotion() {
+    let mut both = Datacenters::of_servers("enable_token_replication = true");
+    let token = both.create("token", &json!({}));
+    let token = format!("/v1/acl/token/{}", text(&token, "AccessorID"));
+    both.wait_for_status(&token, 200);
+    let secondary = both.secondary();
+    let snapshot = get(&secondary, "/v1/snapshot", MANAGEMENT_TOKEN).body;
+    both.delete(&token, 403);
+    let restored = secondary.put(&with("/v1/snapshot", MANAGEMENT_TOKEN), snapshot);
+    assert_eq!(is_200(&restored.expect("an answer")), Ok(()));
+    let since = Instant::now();
+    both.wait_for_status(&token, 403);
+    // After a minute, the leader compares all rows anyway.
+    assert!(since.elapsed() < Duration::from_secs(50));
+
+    both.dc1["A"].kill();
+    both.dc2["A"].kill();
+    both.dc2["A"].start(&["-server", "-datacenter=dc2", "-hcl=acl { enabled = true }"]);
+    both.dc2["A"].wait_until_up();
+    let bootstrap = || put(&secondary, "/v1/acl/bootstrap", "", &json!({}));
+    let index = eventually("the bootstrap is refused", || {
+        let reply = bootstrap();
+        assert_ne!(reply.status, 200, "anybody can become a manager");
+        let text = reply.text();
+        let index = text
+            .split_once("reset index: ")
+            .map(|(_, rest)| rest.replace(')', ""));
+        index.ok_or(text)
+    });
+    fs::write(both.dc2["A"].data.join("acl-bootstrap-reset"), index).expect("room");
+    assert_eq!([bootstrap().status, bootstrap().status], [200, 403]);
 }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::objects::{self, AclObject, Names};
-use super::{VariablesView, changed_again, decode_body, read_acl};
+use super::{VariablesView, changed_again, decode_body, read_acl, read_acl_now};
 use crate::http::error::Error;
 use crate::http::json::JsonDuration;
 use crate::http::request::Request;
@@ -159,10 +159,19 @@ pub(super) async fn create<A: Api>(
 ) -> Result<Response, Error> {
     let sent: MethodBody = decode_body(server, &mut request).await?;
     let method = sent.into_method()?;
-    match objects::write(server, &request, method.clone(), 0).await? {
-        Some(created) => Ok(created),
-        None => replace(server, &request, method).await,
+    if stored_name(server, &method.name).await?.is_none()
+        && let Some(created) = objects::write(server, &request, method.clone(), 0).await?
+    {
+        return Ok(created);
     }
+    replace(server, &request, method).await
+}
+
+/// The name of an auth method in the spelling that commands need; `None` if there is no such method.
+async fn stored_name<A: Api>(server: &Server<A>, name: &str) -> Result<Option<String>, Error> {
+    let answer = read_acl_now(server, AclQuery::Method(name.to_owned())).await?;
+    let (found, _) = objects::rows::<AclMethod, A>(server, answer)?;
+    Ok(found.first().map(|method| method.key()))
 }
 
 async fn replace<A: Api>(
@@ -177,6 +186,7 @@ async fn replace<A: Api>(
             ));
         }
         Ok(AclMethod {
+            name: known.key(),
             kind: known.kind.clone(),
             ..method.clone()
         })
@@ -195,7 +205,7 @@ pub(super) async fn one<A: Api>(
     match request.method.as_str() {
         "PUT" => {
             let sent: MethodBody = decode_body(server, &mut request).await?;
-            if !sent.name.is_empty() && sent.name != name {
+            if !sent.name.is_empty() && !sent.name.eq_ignore_ascii_case(&name) {
                 return Err(Error::bad_request(
                     "Auth Method Name in URL and payload do not match",
                 ));
@@ -205,6 +215,7 @@ pub(super) async fn one<A: Api>(
             replace(server, &request, method).await
         }
         "DELETE" => {
+            let name = stored_name(server, &name).await?.unwrap_or(name);
             let step = AclCommand::DeleteMethod(name.clone());
             objects::delete::<AclMethod, A>(server, &request, name, step).await
         }
@@ -324,7 +335,10 @@ pub(super) async fn create_rule<A: Api>(
 ) -> Result<Response, Error> {
     let sent: RuleBody = decode_body(server, &mut request).await?;
     objects::refuse_id::<AclBindingRule>(&sent.id)?;
-    let rule = sent.into_rule(server.random().uuid());
+    let mut rule = sent.into_rule(server.random().uuid());
+    if let Some(name) = stored_name(server, &rule.auth_method).await? {
+        rule.auth_method = name;
+    }
     let written = objects::write(server, &request, rule, 0).await?;
     written.ok_or_else(changed_again)
 }
@@ -340,7 +354,9 @@ pub(super) async fn one_rule<A: Api>(
             let sent: RuleBody = decode_body(server, &mut request).await?;
             let rule = sent.into_rule(id);
             objects::replace(server, &request, id, |known: &AclBindingRule| {
-                if !rule.auth_method.is_empty() && rule.auth_method != known.auth_method {
+                if !rule.auth_method.is_empty()
+                    && !rule.auth_method.eq_ignore_ascii_case(&known.auth_method)
+                {
                     return Err(Error::bad_request(
                         "the AuthMethod field of a binding rule cannot be changed",
                     ));

@@ -41,6 +41,9 @@ pub(super) trait AclObject: Sized {
     fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)>;
     fn set(row: Box<Self>, cas: u64) -> AclCommand;
 
+    /// Removes the links to deleted objects that `stored` has too. `names` are those of its other links.
+    fn drop_dead_links(&mut self, _stored: &Self, _names: &Names) {}
+
     /// Whether the object has expired, and is treated as missing.
     fn is_over(&self, _now_ms: u64) -> bool {
         false
@@ -147,13 +150,20 @@ pub(super) async fn replace<K: AclObject, A: Api>(
     make: impl Fn(&K) -> Result<K, Error>,
 ) -> Result<Response, Error> {
     for _ in 0..TRIES {
-        let (known, _) = find::<K, A>(server, key.clone()).await?;
-        let written = write(server, request, make(&known)?, known.modify_index());
+        let (known, names) = find::<K, A>(server, key.clone()).await?;
+        let mut row = make(&known)?;
+        row.drop_dead_links(&known, &names);
+        let written = write(server, request, row, known.modify_index());
         if let Some(response) = written.await? {
             return Ok(response);
         }
     }
     Err(changed_again())
+}
+
+/// [`AclObject::drop_dead_links`] for one list of links.
+pub(super) fn drop_dead(links: &mut Vec<Uuid>, stored: &[Uuid], names: &Names) {
+    links.retain(|id| names.contains_key(id) || !stored.contains(id));
 }
 
 /// Deletes an object by a command.

@@ -167,6 +167,10 @@ pub(super) async fn one<A: Api>(
                 ));
             }
             let policy = sent.into_policy(id);
+            if let Some(builtin) = AclPolicy::builtin().iter().find(|row| row.id == id) {
+                refuse_change(builtin, &policy)?;
+                return Ok(server.json(&request.params, &PolicyView::of(builtin)));
+            }
             let written = objects::replace(server, &request, id, |_| Ok(policy.clone()));
             Ok(with_warning(written.await?, &policy))
         }
@@ -175,5 +179,21 @@ pub(super) async fn one<A: Api>(
                 .await
         }
         _ => objects::show::<AclPolicy, A>(server, &request, AclQuery::Policy(id)).await,
+    }
+}
+
+/// A built-in policy is accepted only as it was read.
+fn refuse_change(builtin: &AclPolicy, sent: &AclPolicy) -> Result<(), Error> {
+    let fields = [
+        ("Rules", sent.rules == builtin.rules),
+        ("Datacenters", sent.datacenters == builtin.datacenters),
+        ("Name", sent.name == builtin.name),
+        ("Description", sent.description == builtin.description),
+    ];
+    match fields.iter().find(|(_, is_same)| !is_same) {
+        Some((field, _)) => Err(Error::internal(format!(
+            "Changing the {field} for the builtin policies is not permitted"
+        ))),
+        None => Ok(()),
     }
 }

@@ -76,6 +76,10 @@ impl AclObject for AclRole {
     fn set(role: Box<Self>, cas: u64) -> AclCommand {
         AclCommand::SetRole { role, cas }
     }
+
+    fn drop_dead_links(&mut self, stored: &Self, names: &Names) {
+        objects::drop_dead(&mut self.grants.policies, &stored.grants.policies, names);
+    }
 }
 
 impl NamedAclObject for AclRole {

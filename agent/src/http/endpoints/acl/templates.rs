@@ -13,8 +13,8 @@ use crate::http::error::Error;
 use crate::http::request::Request;
 use crate::http::response::Response;
 use crate::http::{Api, Server};
-use agent_acl::{TEMPLATES, Template, template};
-use agent_state::AclPolicy;
+use agent_acl::{TEMPLATES, Template, template, templates_of};
+use agent_state::{AclGrants, AclPolicy};
 
 /// The JSON schema of the variables of a template that takes a name.
 const NAMED: &str = r#"{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}"#;
@@ -78,17 +78,33 @@ pub(super) async fn preview<A: Api>(
         true => decode_body(server, &mut request).await?,
         false => Variables::default(),
     };
+    let policy = synthetic_policy(template, &variables.name)?;
+    Ok(server.json(&request.params, &PolicyView::of(&policy)))
+}
+
+/// The policies that the identities and templated policies of a token or a role stand for.
+pub(super) fn synthetic_policies(grants: &AclGrants) -> Vec<AclPolicy> {
+    let policies = templates_of(grants).filter_map(|(name, variable, datacenters)| {
+        Some(AclPolicy {
+            datacenters: datacenters.to_vec(),
+            ..synthetic_policy(template(name)?, variable).ok()?
+        })
+    });
+    policies.collect()
+}
+
+fn synthetic_policy(template: &Template, variable: &str) -> Result<AclPolicy, Error> {
+    let name = template.name;
     let rules = template
-        .render(&variables.name)
+        .render(variable)
         .map_err(|error| Error::bad_request(error.to_string()))?;
     let digest = Sha256::digest(rules.as_bytes());
     let id = Uuid::from_slice(&digest[..16]).unwrap_or_default();
-    let policy = AclPolicy {
+    Ok(AclPolicy {
         id,
         name: format!("synthetic-policy-{}", id.simple()),
         description: format!("synthetic policy generated from templated policy: {name}"),
         rules,
         ..AclPolicy::default()
-    };
-    Ok(server.json(&request.params, &PolicyView::of(&policy)))
+    })
 }

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::objects::{self, AclObject, Names};
 use super::policies::PolicyView;
 use super::roles::RoleView;
+use super::templates::synthetic_policies;
 use super::{
     GrantsBody, GrantsView, IGNORED_FIELDS, Link, LinkBody, NodeBody, ServiceBody, TemplatedBody,
     change, changed_again, decode_body, hash, links, parse_id, read_acl, read_acl_now, replication,
@@ -107,6 +108,11 @@ impl AclObject for AclToken {
 
     fn set(token: Box<Self>, cas: u64) -> AclCommand {
         AclCommand::set_token(token, cas)
+    }
+
+    fn drop_dead_links(&mut self, stored: &Self, names: &Names) {
+        objects::drop_dead(&mut self.grants.policies, &stored.grants.policies, names);
+        objects::drop_dead(&mut self.roles, &stored.roles, names);
     }
 
     fn is_over(&self, now_ms: u64) -> bool {
@@ -372,6 +378,15 @@ async fn expanded<A: Api>(
         let found = read_acl_now(server, AclQuery::Policy(id)).await?;
         all_policies.extend(objects::rows::<AclPolicy, A>(server, found)?.0);
     }
+    let grants = all_roles
+        .iter()
+        .map(|(role, _)| &role.grants)
+        .chain([&row.grants]);
+    for policy in grants.flat_map(synthetic_policies).map(Arc::new) {
+        if !all_policies.contains(&policy) {
+            all_policies.push(policy);
+        }
+    }
     let view = Expanded {
         token: TokenView::of(row, names),
         expanded_policies: all_policies.iter().map(|row| PolicyView::of(row)).collect(),
@@ -453,7 +468,7 @@ fn updated(known: &AclToken, sent: AclToken) -> Result<AclToken, Error> {
     if sent.local != known.local {
         return refuse("Cannot toggle local mode of a token");
     }
-    if sent.expires_ms.is_some() && sent.expires_ms != known.expires_ms {
+    if has_other_end(known, &sent) {
         return refuse("Cannot change the expiration time of a token");
     }
     Ok(AclToken {
@@ -463,6 +478,19 @@ fn updated(known: &AclToken, sent: AclToken) -> Result<AclToken, Error> {
         roles: sent.roles,
         ..known.clone()
     })
+}
+
+/// Whether a request has another expiration time than responses show, which have whole seconds.
+fn has_other_end(known: &AclToken, sent: &AclToken) -> bool {
+    sent.expires_ms.is_some() && sent.expires_ms.map(time) != known.expires_ms.map(time)
+}
+
+/// Whether a request for a clone asks for restrictions or permissions that the original does not have.
+fn differs_from_clone(clone: &AclToken, sent: &AclToken) -> bool {
+    let has_grants = sent.grants != AclGrants::default() || !sent.roles.is_empty();
+    has_other_end(clone, sent)
+        || (sent.local && !clone.local)
+        || (has_grants && (&sent.grants, &sent.roles) != (&clone.grants, &clone.roles))
 }
 
 async fn clone<A: Api>(
@@ -475,7 +503,7 @@ async fn clone<A: Api>(
         true => Body::default(),
         false => json::decode_strict(&body, IGNORED_FIELDS)?,
     };
-    let (known, _) = objects::find::<AclToken, A>(server, accessor).await?;
+    let (known, names) = objects::find::<AclToken, A>(server, accessor).await?;
     if !known.auth_method.is_empty() {
         return Err(Error::bad_request(
             "Cannot clone a token created from an auth method",
@@ -485,14 +513,23 @@ async fn clone<A: Api>(
         "" => known.description.clone(),
         text => text.to_owned(),
     };
-    let token = AclToken {
-        name: sent.name.unwrap_or_else(|| known.name.clone()),
+    let mut token = AclToken {
+        name: sent.name.clone().unwrap_or_else(|| known.name.clone()),
         accessor: server.random().uuid(),
         secret: server.random().uuid().to_string(),
         description,
         created_ms: server.unix_ms(),
         ..AclToken::clone(&known)
     };
+    let end = sent.end(token.created_ms)?;
+    let mut sent = sent.into_token(server, end).await?;
+    sent.drop_dead_links(&known, &names);
+    token.drop_dead_links(&known, &names);
+    if differs_from_clone(&token, &sent) {
+        return Err(Error::bad_request(
+            "A clone has the permissions, locality and expiration time of its original: create a new token to get others",
+        ));
+    }
     let written = objects::write(server, &request, token, 0).await?;
     written.ok_or_else(changed_again)
 }

@@ -7,15 +7,16 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _, Shared};
 use tokio::time::Instant;
 
-use super::{Authorizer, Caller, unrestricted_rules};
+use super::{Authorizer, Caller, UNKNOWN_TTL_MAX, allow_all_rules, refresh};
 use crate::config::{self, DownPolicy};
 use crate::node::{Error, Node, ReadOptions};
 use crate::rpc::{Answer, Request};
 use agent_acl::{SharedResolvedToken, TokenRules};
-use agent_state::{ANONYMOUS_SECRET, Acl, AclNames, AclQuery, AclToken, Query};
+use agent_state::{ANONYMOUS_SECRET, Acl, AclNames, AclQuery, AclToken, Query, Stamped, Store};
 
 /// Most cached tokens.
 const CACHED_MAX: usize = 16 * 1024;
@@ -62,10 +63,31 @@ struct Entry {
 
 #[derive(Clone)]
 enum Fetched {
-    /// The token, and the names of its policies and roles that exist in the primary datacenter.
-    Found(Arc<AclToken>, Arc<AclNames>),
+    Found(Arc<AclToken>, Arc<Links>),
     Missing,
     Failed(Error),
+}
+
+/// The policies and roles of a token at the time of its fetch.
+#[derive(Default)]
+struct Links {
+    /// Those that the primary datacenter had.
+    all: AclNames,
+    /// Those of them that were not replicated yet.
+    awaited: AclNames,
+    /// [`Store::last_restore`].
+    last_restore: u64,
+}
+
+impl Links {
+    /// Those that must exist here. Another one can only be missing because it was deleted, or by a restore.
+    fn required(&self, store: &Store) -> &AclNames {
+        if store.last_restore() == self.last_restore {
+            &self.awaited
+        } else {
+            &self.all
+        }
+    }
 }
 
 impl Fetched {
@@ -120,6 +142,11 @@ impl PrimaryTokens {
         }
     }
 
+    /// Whether the secret is cached, and `down_policy` lets requests go on without the primary datacenter.
+    fn outlasts_outage(&self, secret: &str) -> bool {
+        self.down_policy != DownPolicy::Deny && self.entries().contains_key(secret)
+    }
+
     fn keep(&self, secret: &str, fetched: Fetched) {
         let now = Instant::now();
         let mut entries = self.entries();
@@ -127,8 +154,12 @@ impl PrimaryTokens {
             self.down_policy,
             DownPolicy::ExtendCache | DownPolicy::AsyncCache
         );
-        let has_failed = matches!(fetched, Fetched::Failed(_));
-        let fresh_until = now + if has_failed { RETRY_PAUSE } else { self.ttl };
+        let ttl = match &fetched {
+            Fetched::Failed(_) => RETRY_PAUSE,
+            Fetched::Found(_, links) if links.awaited.is_empty() => self.ttl,
+            Fetched::Found(..) | Fetched::Missing => self.ttl.min(UNKNOWN_TTL_MAX),
+        };
+        let fresh_until = now + ttl;
         if let Some(old) = entries.get_mut(secret)
             && fetched.is_down()
             && extends
@@ -164,10 +195,10 @@ impl Authorizer {
     /// The permissions of a cached token of the primary datacenter.
     pub(super) fn primary_holder(
         &self,
-        acl: &Acl,
+        store: &Store,
         secret: &str,
     ) -> Result<SharedResolvedToken, Error> {
-        let (index, now_ms) = (acl.grants_index(), self.env.clock.unix_ms());
+        let (index, now_ms) = (store.acl().grants_index(), self.env.clock.unix_ms());
         let mut entries = self.primary_tokens.entries();
         let entry = entries.get_mut(secret);
         if let Some((at, holder)) = entry.as_ref().and_then(|entry| entry.compiled.as_ref())
@@ -176,7 +207,7 @@ impl Authorizer {
         {
             return Ok(holder.clone());
         }
-        let rules = self.rules_of(acl, secret, entry.as_ref().map(|entry| &entry.fetched))?;
+        let rules = self.rules_of(store, secret, entry.as_ref().map(|entry| &entry.fetched))?;
         let holder = Arc::new(self.resolver.compile(&rules)?);
         if let Some(entry) = entry {
             entry.compiled = Some((index, holder.clone()));
@@ -185,17 +216,22 @@ impl Authorizer {
     }
 
     /// The rules of a cached token of the primary datacenter.
-    pub(super) fn primary_rules(&self, acl: &Acl, secret: &str) -> Result<TokenRules, Error> {
+    pub(super) fn primary_rules(&self, store: &Store, secret: &str) -> Result<TokenRules, Error> {
         let entries = self.primary_tokens.entries();
-        self.rules_of(acl, secret, entries.get(secret).map(|entry| &entry.fetched))
+        self.rules_of(
+            store,
+            secret,
+            entries.get(secret).map(|entry| &entry.fetched),
+        )
     }
 
     fn rules_of(
         &self,
-        acl: &Acl,
+        store: &Store,
         secret: &str,
         fetched: Option<&Fetched>,
     ) -> Result<TokenRules, Error> {
+        let acl = store.acl();
         let is_anonymous = matches!(secret, "" | ANONYMOUS_SECRET);
         let anonymous = || TokenRules::of(acl, &AclToken::anonymous(), "");
         let unresolved = |why: &str| match is_anonymous {
@@ -213,19 +249,21 @@ impl Authorizer {
             Some(Fetched::Found(token, _)) if token.is_expired(self.env.clock.unix_ms()) => {
                 Err(Error::Denied("ACL not found".to_owned()))
             }
-            Some(Fetched::Found(token, names)) => match not_replicated(acl, token, names) {
-                // It may have a rule that denies.
-                Some(name) => unresolved(&format!(
-                    "its policy or role {name:?} is not replicated yet; see /v1/acl/replication, and check acl.tokens.replication"
-                )),
-                None => Ok(TokenRules::of(acl, token, &self.datacenter)),
-            },
+            Some(Fetched::Found(token, links)) => {
+                match not_replicated(acl, token, links.required(store)) {
+                    // It may have a rule that denies.
+                    Some(name) => unresolved(&format!(
+                        "its policy or role {name:?} is not replicated yet; see /v1/acl/replication, and check acl.tokens.replication"
+                    )),
+                    None => Ok(TokenRules::of(acl, token, &self.datacenter)),
+                }
+            }
             Some(Fetched::Missing) if is_anonymous => Ok(anonymous()),
             Some(Fetched::Missing) => Err(Error::Denied("ACL not found".to_owned())),
             Some(failed)
                 if failed.is_down() && self.primary_tokens.down_policy == DownPolicy::Allow =>
             {
-                Ok(unrestricted_rules())
+                Ok(allow_all_rules())
             }
             Some(Fetched::Failed(error)) => unresolved(&error.to_string()),
             None => unresolved("try again"),
@@ -235,11 +273,17 @@ impl Authorizer {
 
 /// The name of a policy or role of the token that only the primary datacenter has.
 fn not_replicated<'a>(acl: &Acl, token: &AclToken, names: &'a AclNames) -> Option<&'a str> {
+    missing_links(acl, token)
+        .find_map(|id| names.get(&id))
+        .map(String::as_str)
+}
+
+/// The IDs of the token's policies and roles that this datacenter does not have.
+fn missing_links(acl: &Acl, token: &AclToken) -> impl Iterator<Item = uuid::Uuid> {
     let policies = token.grants.policies.iter();
     let policies = policies.filter(|id| acl.policy(id).is_none());
     let roles = token.roles.iter().filter(|id| acl.role(id).is_none());
-    let name = policies.chain(roles).find_map(|id| names.get(id));
-    name.map(String::as_str)
+    policies.chain(roles).copied()
 }
 
 impl Node {
@@ -265,6 +309,25 @@ impl Node {
             // Boxed, because every request has this future.
             Box::pin(self.refresh_primary_token()).await;
         }
+    }
+
+    /// As [`Node::fetch_primary_token`], for an encoded command. Bad news uses the cached token if the primary datacenter is slow.
+    pub(in crate::node) async fn fetch_primary_token_for(&self, command: &Bytes) {
+        if !self.lacks_primary_token() {
+            return;
+        }
+        let is_urgent = self
+            .primary_tokens()
+            .is_some_and(|(tokens, secret)| tokens.outlasts_outage(secret))
+            && Stamped::decode_shared(command)
+                .is_ok_and(|stamped| self.is_bad_news(&stamped.command));
+        let wait = if is_urgent {
+            refresh::WAIT_MAX
+        } else {
+            Duration::MAX
+        };
+        // After a timeout, the fetch goes on in its task.
+        let _ = Box::pin(tokio::time::timeout(wait, self.refresh_primary_token())).await;
     }
 
     async fn refresh_primary_token(&self) {
@@ -309,11 +372,25 @@ impl Node {
             Err(Error::Denied(_)) => return Fetched::Missing,
             Err(error) => return Fetched::Failed(error),
         };
-        let Some((tokens, names)) = found else {
+        let (Some((tokens, all)), Some(server)) = (found, &self.inner.server) else {
             return Fetched::Failed(Error::Unknown);
         };
         match tokens.into_iter().find(|token| !token.local) {
-            Some(token) => Fetched::Found(token, Arc::new(names)),
+            Some(token) => {
+                let store = server.shared.load();
+                let awaited = missing_links(store.acl(), &token)
+                    .filter_map(|id| Some((id, all.get(&id)?.clone())))
+                    .collect();
+                let last_restore = store.last_restore();
+                Fetched::Found(
+                    token,
+                    Arc::new(Links {
+                        all,
+                        awaited,
+                        last_restore,
+                    }),
+                )
+            }
             None => Fetched::Missing,
         }
     }
@@ -382,5 +459,14 @@ mod tests {
         let acl = Acl::default();
         assert_eq!(not_replicated(&acl, &token, &names), Some("deny-all"));
         assert_eq!(not_replicated(&acl, &token, &AclNames::new()), None);
+        // A policy that was replicated is awaited again after a restore.
+        for (last_restore, required) in [(0, 0), (5, 1)] {
+            let links = Links {
+                all: names.clone(),
+                last_restore,
+                ..Links::default()
+            };
+            assert_eq!(links.required(&Store::default()).len(), required);
+        }
     }
 }

@@ -10,7 +10,7 @@ use agent_acl::SharedResolvedToken;
 use agent_types::Secret;
 
 /// How long a report waits for the refresh of its token. Short enough for a TTL of a second.
-const WAIT_MAX: Duration = Duration::from_millis(300);
+pub(super) const WAIT_MAX: Duration = Duration::from_millis(300);
 
 /// How long the refresh goes on.
 const TIME_MAX: Duration = Duration::from_secs(7);

@@ -269,6 +269,27 @@ impl Acl {
         self.bootstrapped
     }
 
+    /// The index that an administrator must name to allow a bootstrap; 0 if anybody may bootstrap. A former secondary
+    /// datacenter was never bootstrapped, and has the index of its oldest row.
+    pub fn reset_index(&self) -> u64 {
+        if self.bootstrapped != 0 {
+            return self.bootstrapped;
+        }
+        let tokens = self.tokens.rows.values().map(|row| row.create_index);
+        let policies = self.policies.rows.values().map(|row| row.create_index);
+        let roles = self.roles.rows.values().map(|row| row.create_index);
+        tokens.chain(policies).chain(roles).min().unwrap_or(0)
+    }
+
+    /// The outcome of a bootstrap without the [`Self::reset_index`].
+    pub fn bootstrap_refusal(&self) -> Outcome {
+        let text = format!(
+            "Permission denied: ACL bootstrap no longer allowed (reset index: {})",
+            self.reset_index()
+        );
+        Outcome::refuse(Refusal::AclBootstrapped, text)
+    }
+
     /// Last index at which the permissions of any token changed.
     pub fn grants_index(&self) -> u64 {
         let tokens = self.tokens.index.max(self.roles.index);
@@ -319,7 +340,18 @@ impl Acl {
         all.find(|row| is_same(&row.name, name))
     }
 
-    /// One auth method.
+    /// One auth method by name, ignoring case. The exact spelling wins, because stored names may differ only in case.
+    pub fn method_named(&self, name: &str) -> Option<&Arc<AclMethod>> {
+        self.method(name)
+            .or_else(|| self.methods().find(|row| is_same(&row.name, name)))
+    }
+
+    /// The spelling in which binding rules and tokens have the name of an auth method.
+    fn method_spelling<'a>(&'a self, name: &'a str) -> &'a str {
+        self.method_named(name).map_or(name, |row| &row.name)
+    }
+
+    /// One auth method by the exact name that commands have.
     pub fn method(&self, name: &str) -> Option<&Arc<AclMethod>> {
         self.methods.rows.get(name)
     }
@@ -394,11 +426,7 @@ impl Acl {
 
     fn bootstrap(&mut self, index: u64, token: &AclToken, reset: u64) -> Result<(), Outcome> {
         if self.bootstrapped != 0 && self.bootstrapped != reset {
-            let text = format!(
-                "Permission denied: ACL bootstrap no longer allowed (reset index: {})",
-                self.bootstrapped
-            );
-            return Err(Outcome::refuse(Refusal::AclBootstrapped, text));
+            return Err(self.bootstrap_refusal());
         }
         self.set_token(index, token, "", 0)?;
         self.bootstrapped = index;
@@ -553,11 +581,13 @@ impl Acl {
                 self.named_roles(self.role_named(name).into_iter().cloned().collect())
             }
             AclQuery::Methods => AclAnswer::Methods(self.methods.all()),
-            AclQuery::Method(name) => AclAnswer::Methods(self.methods.one(name)),
-            AclQuery::BindingRules(method) => AclAnswer::BindingRules(
-                self.rules
-                    .filter(|row| method.as_ref().is_none_or(|name| row.auth_method == *name)),
-            ),
+            AclQuery::Method(name) => {
+                AclAnswer::Methods(self.method_named(name).into_iter().cloned().collect())
+            }
+            AclQuery::BindingRules(None) => AclAnswer::BindingRules(self.rules.all()),
+            AclQuery::BindingRules(Some(method)) => {
+                AclAnswer::BindingRules(self.rules_of(self.method_spelling(method)))
+            }
             AclQuery::BindingRule(id) => AclAnswer::BindingRules(self.rules.one(id)),
         }
     }
@@ -569,15 +599,18 @@ impl Acl {
             method,
             service,
         } = filter;
+        let method = method.as_ref().map(|name| self.method_spelling(name));
         let wanted = |row: &AclToken| {
             let has_service = |name: &String| {
                 let identities = &row.grants.service_identities;
-                identities.iter().any(|one| one.service_name == *name)
+                identities
+                    .iter()
+                    .any(|one| is_same(&one.service_name, name))
             };
             let has_policy = |id| row.grants.policies.contains(id);
             policy.as_ref().is_none_or(has_policy)
                 && role.as_ref().is_none_or(|id| row.roles.contains(id))
-                && method.as_ref().is_none_or(|name| row.auth_method == *name)
+                && method.is_none_or(|name| row.auth_method == name)
                 && service.as_ref().is_none_or(has_service)
         };
         let mut rows = self.tokens.filter(wanted);

@@ -1,0 +1,20 @@
+//! Letter case in the names of services, nodes, config entries and prepared queries: all spellings name one object.
+
+use std::borrow::Cow;
+
+/// The spelling under which a name is looked up.
+pub fn fold(name: &str) -> Cow<'_, str> {
+    if name
+        .bytes()
+        .all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase())
+    {
+        Cow::Borrowed(name)
+    } else {
+        Cow::Owned(name.to_lowercase())
+    }
+}
+
+/// Whether two names differ at most in case.
+pub fn is_same_name(one: &str, other: &str) -> bool {
+    fold(one) == fold(other)
+}

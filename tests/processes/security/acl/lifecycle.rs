@@ -1,0 +1,130 @@
+//! Tokens that are created, cloned, shown, given to an agent and deleted.
+
+use std::fs;
+
+use serde_json::Value::Null;
+use serde_json::json;
+use tests::{Connection, DEADLINE, eventually};
+
+use super::{AclServer, MANAGEMENT_TOKEN, request};
+
+#[test]
+fn a_new_token_exposes_no_secret_and_a_clone_ignores_no_restriction() {
+    let server = AclServer::new();
+    let accessor = server.read_only_token().accessor;
+    let clone = format!("acl/token/{accessor}/clone");
+    for (path, body, wanted) in [
+        (
+            "acl/token",
+            json!({"AccessorID": MANAGEMENT_TOKEN}),
+            "AccessorID is already in use",
+        ),
+        (
+            "acl/token",
+            json!({"SecretID": accessor}),
+            "SecretID is already in use",
+        ),
+        (&clone, json!({"ExpirationTTL": "1h"}), "A clone has"),
+        (&clone, json!({"Local": true}), "A clone has"),
+        (
+            &clone,
+            json!({"ServiceIdentities": [{"ServiceName": "web"}]}),
+            "A clone has",
+        ),
+    ] {
+        let text = server.send(MANAGEMENT_TOKEN, "PUT", path, &body).text();
+        assert!(text.contains(wanted), "{body}: {text}");
+    }
+}
+
+#[test]
+fn an_expanded_token_shows_all_its_rules() {
+    let server = AclServer::new();
+    let id = format!(
+        "-id={}",
+        server
+            .token("p", r#"key "payroll" { policy = "write" }"#)
+            .accessor
+    );
+    server.json(&["acl", "role", "create", "-name=r", "-node-identity=n:dc7"]);
+    server.json(&[
+        "acl",
+        "token",
+        "update",
+        &id,
+        "-role-name=r",
+        "-service-identity=web",
+    ]);
+    let shown = server
+        .cli(&["acl", "token", "read", &id, "-expanded"])
+        .success();
+    for wanted in [
+        "payroll",
+        "web-sidecar-proxy",
+        "node \"n\"",
+        "Datacenters: dc7",
+    ] {
+        assert!(shown.contains(wanted), "{wanted}: {shown}");
+    }
+}
+
+#[test]
+fn a_client_accepts_a_token_that_it_saw_before_its_creation() {
+    const SECRET: &str = "22222222-2222-4222-8222-222222222222";
+    let mut server = AclServer::new();
+    let join = format!("-retry-join={}", server.cluster.address("A"));
+    server.cluster["D"].start(&[&join, r#"-hcl=acl { enabled = true token_ttl = "1h" }"#]);
+    server.cluster["D"].wait_for_token(MANAGEMENT_TOKEN);
+    let path = format!("/v1/agent/services?token={SECRET}");
+    let is_accepted = || match request(&server.cluster, "D", "GET", &path, "").status {
+        200 => Ok(()),
+        status => Err(status),
+    };
+    assert_eq!(is_accepted(), Err(403));
+    server.manage("PUT", "acl/token", &json!({"SecretID": SECRET}));
+    eventually("the token is accepted", is_accepted);
+}
+
+#[test]
+fn a_server_sends_no_log_line_to_a_deleted_token() {
+    let server = AclServer::new();
+    let token = server.read_only_token();
+    let mut stream = Connection::open(server.http().address, DEADLINE).expect("it listens");
+    stream
+        .open_stream(&format!("/v1/agent/monitor?token={}", token.secret))
+        .expect("a stream");
+    server.revoke(&token);
+    server.manage("PUT", "agent/token/dns", &json!({"Token": "any"}));
+    while let Some(lines) = stream.next_lines().expect("the stream ends") {
+        assert!(!String::from_utf8_lossy(&lines).contains("token=dns"));
+    }
+}
+
+#[test]
+fn a_reload_keeps_a_token_from_the_api_and_names_the_key_that_it_does_not_use() {
+    for persists in [false, true] {
+        let server = AclServer::with(&format!(
+            r#"enable_token_persistence = {persists} tokens {{ initial_management = "{MANAGEMENT_TOKEN}" default = "anonymous" }}"#
+        ));
+        let (of_api, of_file) = (
+            server.read_only_token().secret,
+            server.read_only_token().secret,
+        );
+        let set =
+            |secret: &str| server.manage("PUT", "agent/token/default", &json!({"Token": secret}));
+        let reloaded = || {
+            server.manage("PUT", "agent/reload", &Null);
+            server.send("", "GET", "acl/token/self", &Null).json()["SecretID"].take()
+        };
+        set(&of_api);
+        assert_eq!(reloaded(), of_api);
+        server.cluster["A"].wait_for_line("acl.tokens.default is not used");
+        let file = server.cluster.path("acl.hcl");
+        let text = fs::read_to_string(&file).expect("the configuration");
+        fs::write(&file, text.replace("anonymous", &of_file)).expect("room");
+        assert_eq!(reloaded(), **if persists { &of_api } else { &of_file });
+        // The remedy of the warning.
+        set("");
+        assert_eq!(reloaded(), of_file);
+    }
+}
