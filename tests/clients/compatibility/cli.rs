@@ -107,7 +107,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "acl",
         Differs,
-        "text has another layout of lists, times and `-expanded`: scripts use `-format=json`; `token update` keeps the identities that it is not given",
+        "text has another layout of lists, times and `-expanded`: scripts use `-format=json`; `token update` keeps the identities that it is not given; an added service identity replaces an old one only if it narrows or includes its datacenters",
     ),
     (
         "connect",
@@ -122,7 +122,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "keyring",
         Differs,
-        "`-use` and `-remove` are applied by all members or by none",
+        "`-use` and `-remove` are applied by all live members or by none",
     ),
     (
         "login",
