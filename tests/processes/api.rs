@@ -12,6 +12,7 @@ pub(crate) mod grpc;
 mod ipv6;
 mod kv;
 mod large_catalog;
+mod locks;
 mod malformed_dns;
 mod mesh;
 mod observability;

@@ -73,7 +73,7 @@ struct Flags {
     /// Run the command in a shell; -shell=false runs it directly [default: true]
     #[arg(long, default_value = "true", action = clap::ArgAction::Set)]
     shell: bool,
-    /// Maximum time to wait for the lock; 0s waits without a limit
+    /// Maximum time to wait for other holders; 0s waits without a limit
     #[arg(long, default_value = "0s")]
     timeout: GoDuration,
     /// Same as -timeout, and takes precedence
@@ -100,13 +100,30 @@ enum Guard {
     Semaphore(Semaphore),
 }
 
+/// Why a lock or a slot of a semaphore cannot be acquired.
+#[derive(Debug, thiserror::Error)]
+enum AcquireError {
+    #[error(transparent)]
+    Client(#[from] Error),
+    #[error("timed out")]
+    TimedOut,
+    #[error(
+        "existing key does not match lock use: {0} belongs to a semaphore. Use the -n of its holders, or delete the key if it has none"
+    )]
+    Semaphore(String),
+    #[error("semaphore limit conflict (lock: {lock}, local: {local})")]
+    Limit { lock: usize, local: usize },
+    #[error("existing key does not match semaphore use: {0}")]
+    Foreign(String),
+    #[error("failed to make contender entry: {0} is locked by another session")]
+    Contender(String),
+}
+
 impl Guard {
-    async fn acquire(&self) -> Result<(), String> {
+    async fn acquire(&self, deadline: Option<Instant>) -> Result<(), AcquireError> {
         match self {
-            Guard::Lock(lock) => lock.acquire().await.map_err(|error| error.to_string()),
-            Guard::Semaphore(semaphore) => {
-                semaphore.acquire().await.map_err(|error| error.to_string())
-            }
+            Guard::Lock(lock) => lock.acquire(deadline).await,
+            Guard::Semaphore(semaphore) => semaphore.acquire(deadline).await,
         }
     }
 
@@ -251,20 +268,27 @@ async fn acquire(flags: &Flags, lock: &Guard, renewal: &Renewal) -> Result<(), F
         Some(GoDuration(time)) => *time,
         None => flags.timeout.0,
     };
-    let acquiring = async {
-        lock.acquire().await?;
-        // The lock may have become free at the end of an outage.
-        let renewed = timeout(SESSION_TTL, renewal.current()).await;
-        renewed.map_err(|_| "the session cannot be renewed".to_owned())
-    };
-    let acquired = match limit.is_zero() {
-        true => acquiring.await,
-        false => match timeout_at(Instant::now() + limit, acquiring).await {
-            Ok(acquired) => acquired,
-            Err(_) => Err("timed out".to_owned()),
-        },
-    };
-    acquired.map_err(Failure::because("Lock acquisition failed"))
+    let deadline = (!limit.is_zero()).then(|| Instant::now() + limit);
+    let failed = "Lock acquisition failed";
+    lock.acquire(deadline)
+        .await
+        .map_err(Failure::because(failed))?;
+    // The lock may have become free at the end of an outage.
+    let renewed = timeout(SESSION_TTL, renewal.current()).await;
+    renewed.map_err(|_| Failure::Message(format!("{failed}: the session cannot be renewed")))
+}
+
+/// Limits a wait for other holders. The requests that take a free lock have no deadline.
+async fn until<T>(
+    deadline: Option<Instant>,
+    wait: impl Future<Output = T>,
+) -> Result<T, AcquireError> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline, wait)
+            .await
+            .map_err(|_| AcquireError::TimedOut),
+        None => Ok(wait.await),
+    }
 }
 
 fn start(flags: &Flags, words: &[String]) -> std::io::Result<RunningCommand> {
@@ -292,7 +316,7 @@ fn exit_code(flags: &Flags, status: ExitStatus, io: &mut Io<'_>) -> u8 {
 
 impl Lock {
     /// Waits until the session holds the lock.
-    async fn acquire(&self) -> Result<(), Error> {
+    async fn acquire(&self, deadline: Option<Instant>) -> Result<(), AcquireError> {
         let put = KvPut {
             flags: Some(LOCK_FLAGS),
             acquire: Some(self.session.clone()),
@@ -300,15 +324,21 @@ impl Lock {
         };
         let mut index = 0;
         loop {
-            let (pair, next) = self.look(index).await?;
+            let (pair, next) = until(deadline.filter(|_| index > 0), self.look(index)).await??;
             index = next;
+            if pair
+                .as_ref()
+                .is_some_and(|pair| pair.flags == semaphore::FLAGS)
+            {
+                return Err(AcquireError::Semaphore(self.key.clone()));
+            }
             if pair.is_some_and(|pair| pair.session.is_some_and(|id| id != self.session)) {
                 continue;
             }
             if self.client.kv_put(&self.key, Vec::new(), &put).await? {
                 return Ok(());
             }
-            sleep(RETRY).await;
+            until(deadline, sleep(RETRY)).await?;
             index = 0;
         }
     }

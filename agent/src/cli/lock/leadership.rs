@@ -32,7 +32,7 @@ impl Leadership {
 
     /// Waits until it holds the lock.
     pub(in crate::cli) async fn acquire(&self) -> Result<(), String> {
-        let acquired = self.lock.acquire().await;
+        let acquired = self.lock.acquire(None).await;
         acquired.map_err(|error| format!("cannot acquire the lock: {error}"))
     }
 

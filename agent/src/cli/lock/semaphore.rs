@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::{MONITOR_PAUSE, WAIT};
+use super::{AcquireError, MONITOR_PAUSE, WAIT, until};
 use agent_client::{Client, Error, KvPair, KvPut, Response, escape_path, query};
 
 /// Flags value of the keys of a semaphore, which must be the same as in Consul's client.
-const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
+pub(super) const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 /// Name of the key that contains the holders.
 const KEY: &str = ".lock";
@@ -34,19 +34,6 @@ struct Holders {
     holders: BTreeMap<String, bool>,
 }
 
-/// Why a slot cannot be acquired.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum AcquireError {
-    #[error(transparent)]
-    Client(#[from] Error),
-    #[error("semaphore limit conflict (lock: {lock}, local: {local})")]
-    Limit { lock: usize, local: usize },
-    #[error("existing key does not match semaphore use: {0}")]
-    Foreign(String),
-    #[error("failed to make contender entry: {0} is locked by another session")]
-    Contender(String),
-}
-
 impl Semaphore {
     fn key(&self) -> String {
         format!("{}/{KEY}", self.prefix)
@@ -57,7 +44,7 @@ impl Semaphore {
     }
 
     /// Waits until the session holds a slot.
-    pub(super) async fn acquire(&self) -> Result<(), AcquireError> {
+    pub(super) async fn acquire(&self, deadline: Option<Instant>) -> Result<(), AcquireError> {
         let put = KvPut {
             flags: Some(FLAGS),
             acquire: Some(self.session.clone()),
@@ -72,7 +59,7 @@ impl Semaphore {
         }
         let mut index = 0;
         loop {
-            let (pairs, next) = self.look(index).await?;
+            let (pairs, next) = until(deadline.filter(|_| index > 0), self.look(index)).await??;
             index = next;
             let (mut holders, modified) = self.holders(&pairs)?;
             if holders.limit != self.limit {

@@ -9,6 +9,9 @@ use std::time::Duration;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+/// Longest lock delay, whatever the session has asked for. Consul's value.
+const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
+
 /// The lock delay of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LockDelay {
@@ -83,7 +86,22 @@ impl LockDelays {
                 key: key.clone(),
                 index: delay.index,
             };
-            (key, Duration::from_nanos(delay.nanoseconds))
+            (
+                key,
+                Duration::from_nanos(delay.nanoseconds).min(LOCK_DELAY_MAX),
+            )
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delay_lasts_a_minute_at_most() {
+        let mut delays = LockDelays::default();
+        delays.begin(1, u64::MAX, [Arc::from("a")].into_iter());
+        assert!(delays.lasting().map(|(_, time)| time.as_secs()).eq([60]));
     }
 }
