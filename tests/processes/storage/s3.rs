@@ -20,7 +20,7 @@ pub(crate) const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
 pub(crate) const TOKEN: &str = "eyJhbGciOiJSUzI1NiJ9.e30.token-of-the-pod";
 
 /// Serves the folders in `root` as buckets until the test ends, and returns the address on which it listens. The file
-/// `faults` there lists requests that fail, each once: `METHOD STATUS CODE`.
+/// `faults` there lists requests that fail, each once: `METHOD STATUS CODE`. The method `GetObject` is a GET of a snapshot.
 pub(crate) fn serve(root: &Path, at: &str) -> SocketAddr {
     let root = root.to_owned();
     let files = s3s_fs::FileSystem::new(&root).expect("a folder");
@@ -40,8 +40,10 @@ pub(crate) fn serve(root: &Path, at: &str) -> SocketAddr {
             let server = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
             // `s3s_fs` creates a missing bucket on a write. Real servers answer `NoSuchBucket`.
             let answer = service_fn(move |request: Request<Incoming>| {
-                let failed = next_fault(&root, request.method());
                 let path = request.uri().path();
+                let gets_object = request.method() == Method::GET && path.ends_with(".snap");
+                let failed = next_fault(&root, request.method().as_str())
+                    .or_else(|| gets_object.then(|| next_fault(&root, "GetObject"))?);
                 let is_sts = request.method() == Method::POST && path == "/";
                 let bucket = path.split('/').nth(1).map(|name| root.join(name));
                 let there = bucket.is_some_and(|folder| folder.is_dir());
@@ -96,11 +98,11 @@ async fn issue(mut body: Incoming) -> Response<s3s::Body> {
 }
 
 /// Takes the first fault for a method from the list.
-fn next_fault(root: &Path, method: &Method) -> Option<(StatusCode, String)> {
+fn next_fault(root: &Path, method: &str) -> Option<(StatusCode, String)> {
     let file = root.join("faults");
     let text = std::fs::read_to_string(&file).ok()?;
     let mut lines: Vec<&str> = text.lines().collect();
-    let known = |line: &&str| line.split(' ').next() == Some(method.as_str());
+    let known = |line: &&str| line.split(' ').next() == Some(method);
     let line = lines.remove(lines.iter().position(known)?);
     std::fs::write(&file, lines.join("\n")).expect("a writable folder");
     let (status, code) = line.split_once(' ')?.1.split_once(' ')?;

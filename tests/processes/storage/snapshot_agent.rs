@@ -9,6 +9,8 @@ use tests::{Cluster, Process, Signal, binary, eventually};
 
 use super::s3;
 
+mod failures;
+
 fn server() -> Cluster {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
@@ -81,9 +83,10 @@ fn a_file_of_consuls_settings_saves_to_s3_and_a_prefix_comes_back_from_there() {
     fs::create_dir_all(root.join("bucket")).expect("room");
     let endpoint = s3::serve(&root, &format!("{}:0", cluster.address("H")));
     let settings = format!(
-        r#"snapshot_agent {{
+        r#"data_dir = "of the agent"
+        snapshot_agent {{
           snapshot {{ interval = "0" retain = 1 }}
-          aws_storage {{ s3_bucket = "bucket" s3_endpoint = "http://{endpoint}" access_key_id = "{}" secret_access_key = "{}" }}
+          backup_destinations {{ aws_storage {{ s3_bucket = "bucket" s3_endpoint = "http://{endpoint}" access_key_id = "{}" secret_access_key = "{}" }} }}
         }}"#,
         s3::KEY,
         s3::SECRET

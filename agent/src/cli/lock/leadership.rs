@@ -44,8 +44,9 @@ impl Leadership {
         }
     }
 
-    /// Releases the lock, and destroys the session.
-    pub(in crate::cli) async fn release(&self) {
+    /// Releases the lock, and destroys the session. `client` may have a newer token than the one that created it.
+    pub(in crate::cli) async fn release(&mut self, client: Client) {
+        self.lock.client = client;
         self.lock.release().await;
     }
 }

@@ -3,6 +3,8 @@
 mod settings;
 mod storage;
 
+use std::cell::RefCell;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +12,7 @@ use jiff::Timestamp;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
+use crate::cli::api::flag_or_variable;
 use crate::cli::child_process::StopSignals;
 use crate::cli::lock::Leadership;
 use crate::cli::{CommandResult, Failure, Io};
@@ -17,7 +20,7 @@ use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_client::{Client, Error, escape_path, query};
 use agent_types::duration::print;
 use settings::Settings;
-use storage::Storage;
+use storage::{SaveError, Storage};
 
 /// Longest time for the download of a snapshot, and for other requests.
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(600);
@@ -35,15 +38,32 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// A running snapshot agent.
 struct SnapshotAgent {
     settings: Settings,
-    client: Client,
+    /// Replaced after a failure, because the files of its token and certificates may have new contents.
+    client: RefCell<Client>,
     /// The ID of its service. Several may use one agent, but then they differ in where they save.
     id: String,
 }
 
+/// Why it no longer holds the lock.
+enum End {
+    Lost(String),
+    /// After so many failures.
+    GaveUp(u32),
+}
+
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let settings = Settings::read(args, io)?;
-    let client = settings.api.client(io)?.with_timeout(REQUEST_TIME_MAX);
+    let mut settings = Settings::read(args, io)?;
+    let token_file = flag_or_variable(
+        settings.api.token_file.as_deref(),
+        "CONSUL_HTTP_TOKEN_FILE",
+        io,
+    );
+    if token_file.is_some_and(|file| !Path::new(&file).is_file()) {
+        // A pipe can be read only once.
+        settings.api.load_token(io)?;
+    }
+    let client = settings.api.client(io)?;
     let mut storage =
         Storage::new(&settings, io).map_err(Failure::because("Error opening the storage"))?;
     let host = rustix::system::uname()
@@ -54,7 +74,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let agent = SnapshotAgent {
         id: format!("{}:{}", settings.service, &place[..8]),
         settings,
-        client,
+        client: RefCell::new(client),
     };
     if agent.settings.interval.0.is_zero() {
         let said = agent
@@ -72,8 +92,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         () = agent.campaign(&mut leadership, &mut storage, io) => {}
     }
     let stop = async {
-        if let Some(leadership) = leadership {
-            leadership.release().await;
+        if let Some(leadership) = &mut leadership {
+            leadership.release(agent.lock_client()).await;
         }
         let path = format!("/v1/agent/service/deregister/{}", escape_path(&agent.id));
         agent.put(&path, None).await
@@ -91,14 +111,13 @@ impl SnapshotAgent {
         storage: &mut Storage,
         io: &mut Io<'_>,
     ) {
-        let client = self.client.in_datacenter(self.settings.server.datacenter());
         loop {
             let lead = async {
                 self.register()
                     .await
                     .map_err(|error| format!("cannot register the service: {error}"))?;
-                let leadership =
-                    held.insert(Leadership::new(&client, &self.settings.lock_key).await?);
+                let leadership = held
+                    .insert(Leadership::new(&self.lock_client(), &self.settings.lock_key).await?);
                 log(io, "Waiting for the lock");
                 let withdraw = async {
                     // Another one holds the lock, and its check replaces a critical one of this process.
@@ -111,20 +130,30 @@ impl SnapshotAgent {
                     () = withdraw => {}
                 }
                 log(io, "Acquired the lock");
-                tokio::select! {
-                    why = leadership.lost() => {
-                        // Its successor reports from now on.
-                        self.withdraw_report().await;
-                        Err::<(), _>(format!("lost the lock: {why}"))
-                    }
-                    failures = self.save_at_interval(storage, io) => Err(format!("gave up the lock after {failures} failures")),
-                }
+                Ok::<_, String>(tokio::select! {
+                    why = leadership.lost() => End::Lost(why),
+                    failures = self.save_at_interval(storage, io) => End::GaveUp(failures),
+                })
             };
-            if let Err(why) = lead.await {
-                log(io, &format!("Error: {why}"));
+            let end = lead.await;
+            match self.settings.api.client(io) {
+                Ok(client) => *self.client.borrow_mut() = client,
+                Err(failure) => _ = io.finish("snapshot agent", Err(failure)),
+            }
+            match end {
+                Ok(End::Lost(why)) => {
+                    log(io, &format!("Error: lost the lock: {why}"));
+                    // Its successor reports from now on.
+                    self.withdraw_report().await;
+                }
+                Ok(End::GaveUp(failures)) => log(
+                    io,
+                    &format!("Error: gave up the lock after {failures} failures"),
+                ),
+                Err(why) => self.report("critical", &format!("Error: {why}"), io).await,
             }
             if let Some(leadership) = held {
-                leadership.release().await;
+                leadership.release(self.lock_client()).await;
             }
             *held = None;
             sleep(self.settings.interval.0.min(RETRY_PAUSE)).await;
@@ -136,15 +165,15 @@ impl SnapshotAgent {
         let (interval, mut failures) = (self.settings.interval.0, 0);
         loop {
             let result = self.save(storage).await;
-            failures = if result.is_ok() { 0 } else { failures + 1 };
+            failures = match result {
+                Err(SaveError::NotStored(_)) => failures + 1,
+                Ok(_) | Err(SaveError::Stored(_)) => 0,
+            };
             let (status, output) = match result {
                 Ok(said) => ("passing", said),
                 Err(why) => ("critical", format!("Error saving snapshot: {why}")),
             };
-            log(io, &output);
-            if let Err(error) = self.report(status, &output).await {
-                log(io, &format!("Error updating the check: {error}"));
-            }
+            self.report(status, &output, io).await;
             if failures >= self.settings.max_failures {
                 return failures;
             }
@@ -157,9 +186,9 @@ impl SnapshotAgent {
         }
     }
 
-    async fn save(&self, storage: &mut Storage) -> Result<String, String> {
+    async fn save(&self, storage: &mut Storage) -> Result<String, SaveError> {
         let client = self
-            .client
+            .client()
             .with_timeout(DOWNLOAD_TIME_MAX)
             .with_answer_bytes_max(ARCHIVE_BYTES_MAX);
         let path = format!("/v1/snapshot{}", query(self.settings.server.params()));
@@ -168,7 +197,11 @@ impl SnapshotAgent {
             .await
             .and_then(agent_client::Response::success);
         storage
-            .save(response.map_err(|error| error.to_string())?.body)
+            .save(
+                response
+                    .map_err(|error| SaveError::NotStored(error.to_string()))?
+                    .body,
+            )
             .await
     }
 
@@ -205,8 +238,15 @@ impl SnapshotAgent {
         self.put("/v1/agent/service/register", Some(service)).await
     }
 
-    /// Sets the check of the holder of the lock.
-    async fn report(&self, status: &str, output: &str) -> Result<(), Error> {
+    /// Logs a result, and shows it in the check for saving.
+    async fn report(&self, status: &str, output: &str, io: &mut Io<'_>) {
+        log(io, output);
+        if let Err(error) = self.update_check(status, output).await {
+            log(io, &format!("Error updating the check: {error}"));
+        }
+    }
+
+    async fn update_check(&self, status: &str, output: &str) -> Result<(), Error> {
         let path = format!("/v1/agent/check/update/{}", self.check("saving"));
         let update = || self.put(&path, Some(json!({"Status": status, "Output": output})));
         if update().await.is_ok() {
@@ -235,9 +275,18 @@ impl SnapshotAgent {
         escape_path(&format!("{}:{name}", self.id))
     }
 
+    fn client(&self) -> Client {
+        self.client.borrow().with_timeout(REQUEST_TIME_MAX)
+    }
+
+    fn lock_client(&self) -> Client {
+        self.client()
+            .in_datacenter(self.settings.server.datacenter())
+    }
+
     async fn put(&self, path: &str, body: Option<serde_json::Value>) -> Result<(), Error> {
         let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
-        self.client.put(path, body).await?.success().map(drop)
+        self.client().put(path, body).await?.success().map(drop)
     }
 }
 

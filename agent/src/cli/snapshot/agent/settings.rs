@@ -39,6 +39,9 @@ const KEYS: [(&str, &str); 24] = [
     ("aws_storage.s3_force_path_style", "aws-s3-force-path-style"),
 ];
 
+/// The keys that name a destination.
+const DESTINATIONS: [&str; 2] = ["local_storage.path", "aws_storage.s3_bucket"];
+
 /// Keys of Consul's that have no effect here, and make nothing less safe.
 const IGNORED: [&str; 3] = ["log.", "license_path", "snapshot.local_scratch_path"];
 
@@ -114,7 +117,7 @@ impl Settings {
             paths.sort();
             files.extend(paths);
         }
-        let mut all = Vec::new();
+        let (mut all, mut has_block, mut other_file) = (Vec::new(), false, None);
         for path in files.iter().chain(&given.config_file) {
             let file = DocumentFile::read(
                 &path.to_string_lossy(),
@@ -123,8 +126,24 @@ impl Settings {
             )?;
             let mut values = Vec::new();
             flatten("", &file.to_json(), &mut values);
+            let mut destinations = 0;
             for (key, value) in values {
-                let name = key.strip_prefix("snapshot_agent.").unwrap_or_default();
+                // The agent's own configuration may be in the same directory or file.
+                let Some(mut name) = key.strip_prefix("snapshot_agent.") else {
+                    other_file = Some(path);
+                    continue;
+                };
+                has_block = true;
+                if let Some(rest) = name.strip_prefix("backup_destinations.") {
+                    name = rest;
+                    destinations += usize::from(DESTINATIONS.contains(&name) && !value.is_empty());
+                }
+                if destinations > 1 {
+                    return Err(Failure::Message(format!(
+                        "{}: backup_destinations has several destinations: run a snapshot agent for each, with its own lock_key",
+                        path.display()
+                    )));
+                }
                 match KEYS.iter().find(|(known, _)| *known == name) {
                     Some((_, flag)) => all.push(format!("-{flag}={value}")),
                     None if ["", "false"].contains(&value.as_str()) => {}
@@ -139,6 +158,18 @@ impl Settings {
                     }
                 }
             }
+        }
+        if let Some(path) = other_file {
+            let text = format!(
+                "{}: settings outside the block snapshot_agent have no effect here",
+                path.display()
+            );
+            if !has_block {
+                return Err(Failure::Message(format!(
+                    "{text}, and no file has that block"
+                )));
+            }
+            io.warn(text);
         }
         all.retain(|flag| !flag.ends_with('=') || flag.matches('=').count() > 1);
         let mut settings: Self = flags::parse("snapshot agent", &[&all, args].concat())?;

@@ -1,11 +1,17 @@
-//! The snapshots of a snapshot agent in a directory or a bucket. It touches only those with its own form of name.
+//! The snapshots of a snapshot agent in a directory or a bucket.
+//!
+//! No failure may make rotation delete a good snapshot early. So a snapshot counts, and is deleted, only if it was read
+//! and is of this cluster; and those that restarts have added within one interval count as one.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bytes::Bytes;
 use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
 
 use super::settings::Settings;
 use crate::cli::Io;
@@ -17,10 +23,24 @@ use crate::cli::snapshot::s3::{Retries, S3};
 pub(super) struct Storage {
     place: Place,
     retain: usize,
+    interval: Duration,
+    /// The cluster of each snapshot that was read, by its number; `None` if it is damaged.
+    clusters: BTreeMap<u64, Option<Uuid>>,
     /// The lock and the service of snapshot agents, which are no reason for a snapshot.
     own: (String, String),
     /// The number in the name of the newest snapshot, and the digest of its contents.
     newest: Option<(u64, Vec<u8>)>,
+}
+
+/// Why a save has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SaveError {
+    /// Nothing was stored, so another attempt is due soon.
+    #[error("{0}")]
+    NotStored(String),
+    /// The snapshot is stored, but its verification or the rotation has failed. Retries would only fill the storage.
+    #[error("{0}")]
+    Stored(String),
 }
 
 enum Place {
@@ -54,6 +74,8 @@ impl Storage {
         Ok(Self {
             place,
             retain: settings.retain,
+            interval: settings.interval.0,
+            clusters: BTreeMap::new(),
             own: (settings.lock_key.clone(), settings.service.clone()),
             newest: None,
         })
@@ -68,16 +90,19 @@ impl Storage {
     }
 
     /// Saves a snapshot unless the newest one has the same contents, and deletes old ones. Says what it did.
-    pub(super) async fn save(&mut self, bytes: Bytes) -> Result<String, String> {
-        let digest = self.digest(bytes.clone()).await?;
-        let mut numbers = self.list().await?;
+    pub(super) async fn save(&mut self, bytes: Bytes) -> Result<String, SaveError> {
+        let (cluster, digest) = self
+            .digest(bytes.clone())
+            .await
+            .map_err(SaveError::NotStored)?;
+        let mut numbers = self.list().await.map_err(SaveError::NotStored)?;
         let last = numbers.last().copied();
         if let Some(last) =
             last.filter(|last| self.newest.as_ref().is_none_or(|(known, _)| known != last))
         {
             // One that cannot be read equals nothing.
             let found = async { self.digest(self.location(last).read().await?).await };
-            self.newest = found.await.ok().map(|digest| (last, digest));
+            self.newest = found.await.ok().map(|(_, digest)| (last, digest));
         }
         let said = match last.filter(|last| self.newest == Some((*last, digest.clone()))) {
             Some(last) => format!("The state has not changed since {}", name(last)),
@@ -86,10 +111,14 @@ impl Storage {
                 let now = u64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(0);
                 let number = now.max(last.map_or(0, |last| last.saturating_add(1)));
                 let written = self.location(number).write_verified(bytes, true).await;
-                let index = written
-                    .map_err(|why| format!("{}: {why}", self.place()))?
-                    .about
-                    .index;
+                let index = match written.map_err(|why| format!("{}: {why}", self.place())) {
+                    Ok(written) => written.about.index,
+                    Err(why) if self.list().await.is_ok_and(|all| all.contains(&number)) => {
+                        return Err(SaveError::Stored(why));
+                    }
+                    Err(why) => return Err(SaveError::NotStored(why)),
+                };
+                self.clusters.insert(number, Some(cluster));
                 numbers.push(number);
                 self.newest = Some((number, digest));
                 format!(
@@ -99,16 +128,50 @@ impl Storage {
                 )
             }
         };
-        let surplus = numbers.len().saturating_sub(self.retain);
-        for old in numbers
-            .into_iter()
-            .take(surplus)
-            .filter(|_| self.retain > 0)
-        {
-            let deleted = self.location(old).delete().await;
-            deleted.map_err(|why| format!("{said}, but {} was not deleted: {why}", name(old)))?;
+        match self.rotate(cluster, &numbers).await {
+            Ok(0) => Ok(said),
+            Ok(others) => Ok(format!(
+                "{said}. Snapshots that are damaged or of another cluster are never deleted: {others}"
+            )),
+            Err(why) => Err(SaveError::Stored(format!("{said}, but {why}"))),
         }
-        Ok(said)
+    }
+
+    /// Deletes the old snapshots of a cluster. Returns the number of snapshots that are not its own.
+    async fn rotate(&mut self, cluster: Uuid, numbers: &[u64]) -> Result<usize, String> {
+        self.clusters
+            .retain(|number, _| numbers.binary_search(number).is_ok());
+        if expired(numbers, self.retain, self.interval).is_empty() {
+            return Ok(0);
+        }
+        let (mut own, mut failure) = (Vec::new(), None);
+        for &number in numbers {
+            match self.cluster_of(number).await {
+                Ok(found) => own.extend((found == Some(cluster)).then_some(number)),
+                Err(why) => failure = Some(format!("{} cannot be read: {why}", name(number))),
+            }
+        }
+        for &old in expired(&own, self.retain, self.interval) {
+            if let Err(why) = self.location(old).delete().await {
+                failure = Some(format!("{} was not deleted: {why}", name(old)));
+            }
+        }
+        failure.map_or(Ok(numbers.len() - own.len()), Err)
+    }
+
+    async fn cluster_of(&mut self, number: u64) -> Result<Option<Uuid>, String> {
+        if let Some(known) = self.clusters.get(&number) {
+            return Ok(*known);
+        }
+        let bytes = self.location(number).read().await?;
+        let found = tokio::task::spawn_blocking(move || {
+            decode(&bytes)
+                .ok()
+                .map(|(_, store)| store.cluster_id().unwrap_or_default())
+        });
+        let found = found.await.map_err(|error| error.to_string())?;
+        self.clusters.insert(number, found);
+        Ok(found)
     }
 
     /// The numbers of the snapshots, ascending.
@@ -147,12 +210,15 @@ impl Storage {
         }
     }
 
-    /// A digest of the rows that are worth a snapshot. Made on another thread, so that the session is renewed meanwhile.
-    async fn digest(&self, bytes: Bytes) -> Result<Vec<u8>, String> {
+    /// The cluster, and a digest of the rows that are worth a snapshot. Made on another thread, so that the session is
+    /// renewed meanwhile.
+    async fn digest(&self, bytes: Bytes) -> Result<(Uuid, Vec<u8>), String> {
         let (lock_key, service) = self.own.clone();
         let digest = tokio::task::spawn_blocking(move || {
-            let mut hash = Sha256::new();
-            let Ok(()) = decode(&bytes)?.1.rows_as_json(|kind, row| {
+            let (_, store) = decode(&bytes)?;
+            let cluster = store.cluster_id().unwrap_or_default();
+            let mut hash = Sha256::new_with_prefix(cluster);
+            let Ok(()) = store.rows_as_json(|kind, row| {
                 let is_left_out = match kind {
                     "Session" | "Tombstone" | "CoordinateBatchUpdate" => true,
                     "KVS" => row["Key"] == lock_key,
@@ -166,13 +232,41 @@ impl Storage {
                 }
                 Ok::<_, Infallible>(())
             });
-            Ok(hash.finalize().to_vec())
+            Ok((cluster, hash.finalize().to_vec()))
         });
         digest.await.map_err(|error| error.to_string())?
     }
 }
 
+/// Of ascending numbers, those before the newest `retain` that are at least `interval` apart. None if `retain` is 0.
+fn expired(numbers: &[u64], retain: usize, interval: Duration) -> &[u64] {
+    let (mut count, mut counted) = (0, None);
+    for (at, number) in numbers.iter().enumerate().rev() {
+        if counted.is_none_or(|newer: u64| Duration::from_nanos(newer - number) >= interval) {
+            (count, counted) = (count + 1, Some(*number));
+        }
+        if count == retain {
+            return &numbers[..at];
+        }
+    }
+    &[]
+}
+
 /// Consul's name of a snapshot: the number is its time in nanoseconds.
 fn name(number: u64) -> String {
     format!("consul-{number}.snap")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshots_within_one_interval_push_out_no_older_ones() {
+        let interval = Duration::from_nanos(10);
+        assert_eq!(expired(&[0, 10, 20, 30], 3, interval), [0]);
+        assert_eq!(expired(&[0, 10, 20, 30, 31, 32, 33], 3, interval), [0]);
+        assert_eq!(expired(&[0, 1, 2], 1, Duration::ZERO), [0, 1]);
+        assert!(expired(&[0, 10], 0, interval).is_empty());
+    }
 }
