@@ -195,6 +195,13 @@ impl Watched {
         }
     }
 
+    /// Forgets the index after an error: the next response may come from a new cluster, whose indexes are lower.
+    pub fn reset(&self, seen: &mut Seen) {
+        if !self.has_events {
+            *seen = Seen::default();
+        }
+    }
+
     /// Whether `next` belongs to a different state than `seen`, such as a restored snapshot. The index of events is no
     /// counter.
     pub fn has_restarted(&self, seen: &Seen, next: &Seen) -> bool {
@@ -245,6 +252,9 @@ mod tests {
             let watched = target.query().unwrap();
             assert_eq!(watched.has_restarted(&seen(7), &seen(3)), wanted);
             assert!(!watched.has_restarted(&seen(3), &seen(7)));
+            let mut after_error = seen(7);
+            watched.reset(&mut after_error);
+            assert_eq!(after_error == seen(0), wanted);
         }
     }
 }

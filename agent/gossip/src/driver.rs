@@ -253,6 +253,7 @@ impl Driver {
         let mut tasks = JoinSet::new();
         tasks.spawn(served);
         let metadata = SharedMetadata::new(MemberMetadata::new(settings.id));
+        metadata.lock().user.delivered = snapshot.events;
         let incarnation = Arc::<AtomicU16>::default();
         let swim = Swim::with_custom_broadcast(
             identity.clone(),
@@ -633,6 +634,9 @@ impl Driver {
             }
         }
         drop(metadata);
+        if !user_events.is_empty() {
+            self.schedule_snapshot();
+        }
         self.shared.publish_user_events(user_events, clock);
         for id in missing {
             self.fetch_soon(id);

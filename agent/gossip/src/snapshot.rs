@@ -4,7 +4,7 @@
 //! It is JSON, so that people can read and repair it. An invalid file is moved aside, never removed; the node must then
 //! join again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -43,6 +43,9 @@ pub(crate) struct Snapshot {
     /// The servers, however long ago they failed. Since release 0.4.0.
     #[serde(default, skip_serializing_if = "KnownServers::is_empty")]
     pub(crate) servers: KnownServers,
+    /// IDs of the last user events, which other members may still be sending after a restart. Since release 0.5.0.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    pub(crate) events: VecDeque<Uuid>,
 }
 
 /// A member to contact after a restart.
@@ -68,6 +71,7 @@ impl Snapshot {
             cluster: None,
             former_clusters: Vec::new(),
             servers: KnownServers::default(),
+            events: VecDeque::new(),
         }
     }
 
@@ -112,8 +116,11 @@ pub(crate) fn load(env: &Env, path: &Path) -> io::Result<Snapshot> {
     if !env.disk.exists(path) {
         return Ok(Snapshot::new());
     }
-    let bytes = env.disk.read(path)?;
-    match Snapshot::decode(&bytes) {
+    let decoded = match env.disk.read(path) {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(error.to_string()),
+        read => Snapshot::decode(&read?),
+    };
+    match decoded {
         Ok(snapshot) => Ok(snapshot),
         Err(reason) => {
             let mut aside = path.as_os_str().to_owned();

@@ -3,7 +3,7 @@
 //! Each event carries the Lamport time at which it was fired, and a member that receives one advances its clock past
 //! it. Recent events are remembered by time and id, so that none is broadcast twice.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -46,6 +46,8 @@ pub(crate) struct UserEvents {
     known: BTreeMap<(u64, Uuid), Arc<UserEvent>>,
     /// Received since [`UserEvents::take_new`].
     new: Vec<Arc<UserEvent>>,
+    /// IDs of the last events that this node has received, also before a restart. The oldest first.
+    pub(crate) delivered: VecDeque<Uuid>,
 }
 
 impl Default for UserEvents {
@@ -56,6 +58,7 @@ impl Default for UserEvents {
             since: 0,
             known: BTreeMap::new(),
             new: Vec::new(),
+            delivered: VecDeque::new(),
         }
     }
 }
@@ -95,7 +98,13 @@ impl UserEvents {
         }
         let event = Arc::new(event);
         self.known.insert(key, event.clone());
-        self.new.push(event);
+        if !self.delivered.contains(&event.id) {
+            if self.delivered.len() as u64 >= TIME_WINDOW {
+                self.delivered.pop_front();
+            }
+            self.delivered.push_back(event.id);
+            self.new.push(event);
+        }
         self.forget();
         true
     }

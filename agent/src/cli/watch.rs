@@ -75,7 +75,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let (mut seen, mut last) = (Seen::default(), None);
     loop {
         let (value, next) = tokio::select! {
-            found = look_until_found(&client, &flags, &watched, &seen, io) => found,
+            found = look_until_found(&client, &flags, &watched, &mut seen, io) => found,
             _ = signals.next() => return Ok(0),
         };
         // An index that goes backwards belongs to a different state, such as a restored snapshot: start over.
@@ -107,7 +107,7 @@ async fn look_until_found(
     client: &Client,
     flags: &Flags,
     watched: &Watched,
-    seen: &Seen,
+    seen: &mut Seen,
     io: &mut Io<'_>,
 ) -> (Value, Seen) {
     let mut backoff = Backoff::new(RETRY, RETRY_MAX);
@@ -118,6 +118,7 @@ async fn look_until_found(
                 "Error querying Consul agent, trying again: {error}"
             )),
         }
+        watched.reset(seen);
         tokio::time::sleep(backoff.next_pause(&OsRandom)).await;
     }
 }

@@ -121,6 +121,7 @@ async fn follow(inner: Arc<Inner>, watch: Watch, end: CancellationToken) {
         let (value, next) = match found {
             Ok(found) => found,
             Err(error) => {
+                watch.watched.reset(&mut seen);
                 let pause = backoff.next_pause(&*inner.env.random);
                 tracing::error!(target: "agent", kind, %error, retry = ?pause, "Watch errored");
                 tokio::select! {

@@ -159,6 +159,7 @@ impl Driver {
         }
         snapshot.members = self.known_members.clone();
         snapshot.servers = self.known_servers.clone();
+        snapshot.events = self.metadata.lock().user.delivered.clone();
         snapshot
     }
 

@@ -53,3 +53,17 @@ async fn new_member_receives_only_events_fired_after_its_join() {
     peers[1].gossip.fire(event(2)).await;
     assert_eq!(next(&mut receiver).await.id, Uuid::from_u128(2));
 }
+
+#[tokio::test]
+async fn restarted_member_does_not_receive_an_event_again() {
+    let peers = pool(&["A", "B"]).await;
+    let mut receiver = peers[1].gossip.user_events();
+    peers[0].gossip.fire(event(1)).await;
+    next(&mut receiver).await;
+    peers[1].gossip.shutdown().await;
+    let b = peers[1].restart(|_| {}).await;
+    let mut receiver = b.gossip.user_events();
+    peers[0].join(&b).await.unwrap();
+    peers[0].gossip.fire(event(2)).await;
+    assert_eq!(next(&mut receiver).await.id, Uuid::from_u128(2));
+}
