@@ -367,16 +367,21 @@ impl Node {
 
     /// Asks the servers that are alive, in random order, until one answers.
     async fn ask_any(&self, request: &Request, deadline: Instant) -> Response {
-        self.ask_any_with(|| Cow::Borrowed(request), deadline).await
+        let servers = match request {
+            Request::Datacenters => self.wan_servers(),
+            _ => self.alive_servers(),
+        };
+        self.ask_any_with(servers, || Cow::Borrowed(request), deadline)
+            .await
     }
 
     /// As [`Node::ask_any`], with a request that is made for each server.
     async fn ask_any_with<'a>(
         &self,
+        mut servers: Vec<SocketAddr>,
         request: impl Fn() -> Cow<'a, Request>,
         deadline: Instant,
     ) -> Response {
-        let mut servers = self.alive_servers();
         let mut fallback = None;
         while !servers.is_empty() {
             let pick = self.pick_server(servers.len());

@@ -177,3 +177,39 @@ fn without_a_quorum_results_show_their_age_and_max_stale_holds() {
     cluster["B"].start(&["-server"]);
     wait_for_age(&cluster, true);
 }
+
+#[test]
+#[ignore = "make test-all"]
+fn another_datacenter_leaves_a_server_that_is_cut_off() {
+    if !in_own_network("api::cut_off_server::another_datacenter_leaves_a_server_that_is_cut_off") {
+        return;
+    }
+    let mut cluster = Cluster::formed();
+    let join = format!("-retry-join-wan={}", cluster.address("A"));
+    cluster["D"].start(&["-server", "-bootstrap", "-datacenter=dc2", &join]);
+    cluster["D"].wait_for_leader();
+    let index = register(&cluster["A"], 1);
+    eventually("all are in the WAN pool", || {
+        let members = cluster["D"].json("/v1/agent/members?wan=1");
+        members.get(3).map(drop).ok_or("not yet")
+    });
+    let remote = cluster["D"].http();
+    let port = move |index: u64| {
+        let path = format!("/v1/health/service/s0?dc=dc1&stale&index={index}");
+        let reply = remote.request_within(DEADLINE, "GET", &path, b"");
+        reply.expect("a response").json()[0]["Service"]["Port"].take()
+    };
+    port(0);
+    let watcher = thread::spawn(move || port(index));
+    let lone = eventually("the query waits", || {
+        let waits = |name: &&str| super::agent_cache::blocking_queries(&cluster[*name]) > 0;
+        SERVERS.into_iter().find(waits).ok_or("nowhere")
+    });
+    let others: Vec<_> = SERVERS.into_iter().filter(|name| *name != lone).collect();
+    for other in &others {
+        cut(&cluster[lone], &cluster[*other]);
+    }
+    register(&cluster[others[0]], 2);
+    assert_eq!(watcher.join().expect("a response"), 2);
+    assert_eq!(port(0), 2);
+}

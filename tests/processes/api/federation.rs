@@ -486,3 +486,33 @@ fn a_leaving_server_leaves_both_pools_and_requests_go_to_others() {
         }
     });
 }
+
+#[test]
+fn a_client_avoids_a_server_without_a_wan_pool() {
+    let mut cluster = Cluster::new();
+    let a = cluster.address("A");
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    cluster["B"].start(&["-server", "-serf-wan-port=-1", "-retry-join", &a]);
+    cluster["C"].start(&[
+        "-server",
+        "-bootstrap",
+        "-datacenter=dc2",
+        "-retry-join-wan",
+        &a,
+    ]);
+    cluster["B"].wait_for_leader();
+    cluster[CLIENT].start(&["-retry-join", &a]);
+    cluster[CLIENT].wait_for_leader();
+    eventually("dc2 answers", || {
+        let reply = cluster["A"].get("/v1/catalog/nodes?dc=dc2");
+        (reply.status == 200).then_some(()).ok_or(reply.text())
+    });
+    for _ in 0..20 {
+        cluster[CLIENT].put("/v1/kv/a?dc=dc2", "");
+        assert_eq!(
+            cluster[CLIENT].json("/v1/catalog/datacenters"),
+            json!(["dc1", "dc2"])
+        );
+    }
+}

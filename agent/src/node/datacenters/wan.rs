@@ -36,7 +36,7 @@ const WAN_DISABLED: &str = "WAN Federation is disabled";
 /// A server's part in the WAN pool.
 pub(in crate::node) struct Wan {
     pub(in crate::node) gossip: Gossip,
-    /// The server that answered last, by datacenter.
+    /// The server to ask first, by datacenter.
     last: Mutex<BTreeMap<String, SocketAddr>>,
     /// Where the last round of `retry_join_wan` has found a new primary that it did not join.
     new_primary: Mutex<Option<SocketAddr>>,
@@ -64,21 +64,14 @@ impl Wan {
         RoutingTable::of(&self.gossip.members())
     }
 
-    pub(in crate::node) fn last_responder(&self, datacenter: &str) -> Option<SocketAddr> {
+    pub(in crate::node) fn preferred_server(&self, datacenter: &str) -> Option<SocketAddr> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.get(datacenter).copied()
     }
 
-    pub(in crate::node) fn set_last_responder(
-        &self,
-        datacenter: &str,
-        answered: Option<SocketAddr>,
-    ) {
+    pub(in crate::node) fn prefer_server(&self, datacenter: &str, server: SocketAddr) {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        match answered {
-            Some(address) => last.insert(datacenter.to_owned(), address),
-            None => last.remove(datacenter),
-        };
+        last.insert(datacenter.to_owned(), server);
     }
 
     /// The datacenters, sorted by distance.

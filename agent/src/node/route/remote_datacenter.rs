@@ -7,9 +7,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::cut_off::leaderless_time_max;
+use super::stale::{is_current, only_current};
 use super::{CALL_TIMEOUT, PROPOSE_TIMEOUT};
 use crate::leader::peers::server_addr;
-use crate::node::{Datacenter, Error, Node, ReadOptions, Reply};
+use crate::node::datacenters::wan::WAN_JOIN_PORT;
+use crate::node::{Consistency, Datacenter, Error, Node, ReadOptions, Reply};
 use crate::rpc::{Answer, Request, Response};
 use agent_gossip::Status;
 use agent_state::{Answer as Found, NodeCoordinate, Query};
@@ -51,7 +53,8 @@ impl Node {
     ) -> Result<Answer, Error> {
         let (servers, forwarded) = self.next_servers(datacenter)?;
         let sender = self.without_local_token();
-        for server in servers {
+        let mut lacks_path = false;
+        for (at, &server) in servers.iter().enumerate() {
             let request = Request::InDatacenter {
                 datacenter: datacenter.to_owned(),
                 forwarded,
@@ -59,16 +62,20 @@ impl Node {
             };
             let answered = sender.try_ask(server, &request, deadline).await;
             if let Some(wan) = &self.inner.wan {
-                // A server without a leader may be cut off from the others.
-                let is_usable = !matches!(answered, None | Some(Response(Err(Error::NoLeader))));
-                wan.set_last_responder(datacenter, is_usable.then_some(server));
+                let stays = answered.as_ref().is_some_and(has_leader);
+                let next = servers[(at + 1) % servers.len()];
+                wan.prefer_server(datacenter, if stays { server } else { next });
             }
-            if let Some(answered) = answered {
-                return answered.0;
+            match answered {
+                // That server may not have joined the WAN pool yet.
+                Some(Response(Err(Error::NoPath))) if !forwarded => lacks_path = true,
+                Some(answered) => return answered.0,
+                None => {}
             }
         }
         Err(match forwarded {
             true => Error::Unreachable,
+            false if lacks_path => Error::NoPath,
             false => self.no_server_error(),
         })
     }
@@ -80,7 +87,7 @@ impl Node {
     ) -> Result<(Vec<SocketAddr>, bool), Error> {
         match (&self.inner.wan, &self.inner.server) {
             (Some(wan), _) => {
-                let last = wan.last_responder(datacenter);
+                let last = wan.preferred_server(datacenter);
                 let route = wan
                     .routing_table()
                     .route(datacenter, last, &*self.inner.env.random)?;
@@ -88,7 +95,7 @@ impl Node {
             }
             (None, Some(_)) => Err(Error::NoPath),
             (None, None) => {
-                let mut servers = self.alive_servers();
+                let mut servers = self.wan_servers();
                 if servers.is_empty() {
                     return Err(self.no_server_error());
                 }
@@ -108,6 +115,20 @@ impl Node {
             .collect()
     }
 
+    /// Those of [`Node::alive_servers`] that have a WAN pool, or all if none has.
+    pub(super) fn wan_servers(&self) -> Vec<SocketAddr> {
+        let servers = self.servers();
+        let with_wan = servers
+            .iter()
+            .filter(|m| m.status == Status::Alive && m.tags.contains_key(WAN_JOIN_PORT));
+        let found: Vec<_> = with_wan.filter_map(|m| server_addr(m)).collect();
+        if found.is_empty() {
+            self.alive_servers()
+        } else {
+            found
+        }
+    }
+
     pub(super) async fn read_in_datacenter(
         &self,
         datacenter: &str,
@@ -115,7 +136,7 @@ impl Node {
         options: &ReadOptions,
         until: Instant,
     ) -> Result<Reply, Error> {
-        let request = || {
+        let request = |options: &ReadOptions| {
             let wait = until.saturating_duration_since(Instant::now());
             let options = ReadOptions {
                 wait,
@@ -124,7 +145,24 @@ impl Node {
             Request::Read(query.clone(), options)
         };
         let deadline = until + CALL_TIMEOUT + REMOTE_LEADER_TIMEOUT;
-        let answer = self.ask_datacenter(datacenter, request, deadline).await?;
+        let accepts_any_age =
+            options.consistency == Consistency::Stale && options.max_stale.is_none();
+        if self.is_server() && options.min_index > 0 && accepts_any_age {
+            // A server that is cut off from its leader would report no change for the whole wait.
+            let current = || request(&only_current(options));
+            for _ in self.next_servers(datacenter)?.0 {
+                match self
+                    .try_ask_datacenter(datacenter, &current, deadline)
+                    .await
+                {
+                    Err(Error::NoLeader) => {}
+                    answer => return super::read::into_reply(answer?),
+                }
+            }
+        }
+        let answer = self
+            .ask_datacenter(datacenter, || request(options), deadline)
+            .await?;
         super::read::into_reply(answer)
     }
 
@@ -245,6 +283,16 @@ impl Node {
             leader: self.leader_address().await?,
             voters: self.peer_addresses().await?,
         })
+    }
+}
+
+/// False if a response suggests that its server is cut off from its leader.
+fn has_leader(response: &Response) -> bool {
+    match &response.0 {
+        Ok(Answer::Read(reply) | Answer::Filtered(reply)) => is_current(reply),
+        Ok(Answer::Peers { leader, .. }) => leader.is_some(),
+        Err(Error::NoLeader | Error::Unknown) => false,
+        _ => true,
     }
 }
 

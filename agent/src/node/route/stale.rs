@@ -86,7 +86,11 @@ impl Node {
             };
             Cow::Owned(Request::Read(query.clone(), options))
         };
-        into_reply(Box::pin(self.ask_any_with(request, deadline)).await.0?)
+        into_reply(
+            Box::pin(self.ask_any_with(self.alive_servers(), request, deadline))
+                .await
+                .0?,
+        )
     }
 
     /// Waits until a server of this datacenter is found to be current, after this call has begun.
