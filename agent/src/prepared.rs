@@ -42,7 +42,7 @@ pub fn check(query: &PreparedQuery) -> Result<(), String> {
 ///
 /// # Errors
 /// If the template is invalid.
-fn render(query: &PreparedQuery, name: &str) -> Result<PreparedQuery, String> {
+pub(crate) fn render(query: &PreparedQuery, name: &str) -> Result<PreparedQuery, String> {
     let mut rendered = query.clone();
     if query.template.kind.is_empty() {
         return Ok(rendered);
@@ -151,7 +151,7 @@ fn failover(settings: &QueryFailover, others: &[String]) -> Vec<String> {
 
 /// The query for all instances from which a prepared query chooses: of its service, or of the service's mesh endpoints
 /// if the query or the request asks for them.
-fn health_query(query: &PreparedQuery, connect: bool) -> Query {
+pub(crate) fn health_query(query: &PreparedQuery, connect: bool) -> Query {
     let (service, tags, passing) = (query.service.service.clone(), Vec::new(), false);
     match connect || query.service.connect {
         true => Query::MeshHealth {
@@ -168,7 +168,7 @@ fn health_query(query: &PreparedQuery, connect: bool) -> Query {
 }
 
 /// Whether an instance matches the health, tag and metadata conditions of a prepared query.
-fn matches(query: &PreparedQuery, entry: &ServiceHealth) -> bool {
+pub(crate) fn matches(query: &PreparedQuery, entry: &ServiceHealth) -> bool {
     let wanted = &query.service;
     let healthy = entry.checks.iter().all(|check| match check.status {
         _ if wanted.ignore_check_ids.contains(&check.check_id) => true,

@@ -62,6 +62,7 @@ impl ResolvedToken {
             | Query::ChecksWithMeta { .. }
             | Query::PreparedQueries
             | Query::PreparedQuery { .. }
+            | Query::PreparedSearch(_)
             | Query::Coordinates
             | Query::NodeCoordinate { .. }
             | Query::Entries { .. }

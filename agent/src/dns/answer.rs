@@ -61,6 +61,8 @@ pub(super) struct RecordBuilder<'a> {
     /// The name in the question.
     pub(super) name: &'a Name,
     pub(super) kind: RecordType,
+    /// Whether the answer has WAN addresses.
+    pub(super) is_translated: bool,
     pub(super) unix_seconds: u64,
 }
 
@@ -126,7 +128,7 @@ impl RecordBuilder<'_> {
     pub(super) fn node(&self, node: &Node) -> Content {
         let ttl = seconds(self.settings.node_ttl);
         let mut group = Group {
-            answers: address_records(self.name, &node.address, ttl, self.kind),
+            answers: address_records(self.name, self.node_address(node), ttl, self.kind),
             additionals: Vec::new(),
         };
         let texts = meta_records(self.name, &node.meta, ttl);
@@ -174,10 +176,7 @@ impl RecordBuilder<'_> {
         let mut added = BTreeSet::new();
         let (mut groups, mut alias) = (Vec::new(), None);
         for entry in instances {
-            let address = match entry.service.address.as_str() {
-                "" => entry.node.address.as_str(),
-                own => own,
-            };
+            let address = self.instance_address(&entry.node, &entry.service);
             let group = Group {
                 answers: address_records(self.name, address, ttl, self.kind),
                 additionals: Vec::new(),
@@ -216,10 +215,7 @@ impl RecordBuilder<'_> {
 
     /// The name of an instance in an SRV record, and its address.
     fn target<'n>(&self, node: &'n Node, service: &'n Service) -> Option<(Name, &'n str)> {
-        let address = match service.address.as_str() {
-            "" => node.address.as_str(),
-            own => own,
-        };
+        let address = self.instance_address(node, service);
         let name = match address.parse::<IpAddr>() {
             // A host name is used directly, and resolved elsewhere: the target must not be an alias.
             Err(_) => return Some((host_name(address)?, "")),
@@ -227,6 +223,41 @@ impl RecordBuilder<'_> {
             Ok(ip) => self.name_in_domain(&[&hex_address(ip), "addr", self.datacenter])?,
         };
         Some((name, address))
+    }
+
+    /// The address of an instance, in the requested family if it has one.
+    fn instance_address<'n>(&self, node: &'n Node, service: &'n Service) -> &'n str {
+        let own = service.address.as_str();
+        let is_own_name =
+            || own.parse::<IpAddr>().is_err() && host_name(own).as_ref() == Some(self.name);
+        let uses_node = own.is_empty() || is_own_name();
+        let address = if uses_node {
+            self.node_address(node)
+        } else {
+            own
+        };
+        let tagged = self
+            .other_family(address)
+            .and_then(|tag| service.tagged_addresses.get(tag));
+        tagged.map_or(address, |tagged| &tagged.address)
+    }
+
+    /// The address of a node, in the requested family if it has one.
+    fn node_address<'n>(&self, node: &'n Node) -> &'n str {
+        let tagged = self
+            .other_family(&node.address)
+            .and_then(|tag| node.tagged_addresses.get(tag));
+        tagged.unwrap_or(&node.address)
+    }
+
+    /// The tag of the requested address, if `address` is of the other family.
+    fn other_family(&self, address: &str) -> Option<&'static str> {
+        let (lan, wan) = match (self.kind, address.parse::<IpAddr>().ok()?) {
+            (RecordType::A, IpAddr::V6(_)) => ("lan_ipv4", "wan_ipv4"),
+            (RecordType::AAAA, IpAddr::V4(_)) => ("lan_ipv6", "wan_ipv6"),
+            _ => return None,
+        };
+        Some(if self.is_translated { wan } else { lan })
     }
 
     /// The records of a name that contains its address.

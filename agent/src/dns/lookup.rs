@@ -86,10 +86,34 @@ impl<A: Api> Lookup<A> {
         }
         Ok(match target {
             NameTarget::Apex => builder.found(Vec::new()),
-            NameTarget::Node(node) => match self.read(Query::Node { node }).await?.answer {
-                Answer::Node(Some(node)) => builder.node(&node),
-                _ => builder.nx_domain(),
-            },
+            NameTarget::Node(node) => {
+                // Only the larger query finds a node by its ID.
+                let query = if uuid::Uuid::try_parse(&node).is_ok() {
+                    Query::NodeServices { node }
+                } else {
+                    Query::Node { node }
+                };
+                match self.read(query).await?.answer {
+                    Answer::Node(Some(node)) => builder.node(&node),
+                    Answer::NodeServices(Some(found)) => builder.node(&found.node),
+                    _ => builder.nx_domain(),
+                }
+            }
+            NameTarget::UdpService(name) => {
+                let (mut instances, _) = self.read_instances(instances_of(&name, None)).await?;
+                let is_udp = |entry: &ServiceHealth| {
+                    entry
+                        .service
+                        .tags
+                        .iter()
+                        .any(|tag| tag.eq_ignore_ascii_case("udp"))
+                };
+                // Unhealthy instances count, so that their failure does not send clients to a TCP port.
+                if instances.iter().any(is_udp) {
+                    instances.retain(is_udp);
+                }
+                builder.service(&name, &self.healthy(instances))
+            }
             NameTarget::Service { name, tag, port } => {
                 let query = instances_of(&name, tag);
                 let (mut instances, index) = self.instances(query.clone()).await?;
@@ -221,6 +245,7 @@ impl<A: Api> Lookup<A> {
             domain,
             name: question.name(),
             kind: question.query_type(),
+            is_translated: self.translate_answers,
             unix_seconds: self.env.clock.unix_ms() / 1000,
         }
     }
@@ -235,10 +260,15 @@ impl<A: Api> Lookup<A> {
         &self,
         query: Query,
     ) -> Result<(Vec<ServiceHealth>, Option<u64>), rpc::Error> {
-        let (mut instances, index) = self.read_instances(query).await?;
+        let (instances, index) = self.read_instances(query).await?;
+        Ok((self.healthy(instances), index))
+    }
+
+    /// The healthy ones, in random order.
+    fn healthy(&self, mut instances: Vec<ServiceHealth>) -> Vec<ServiceHealth> {
         instances.retain(|entry| is_healthy(entry, self.settings.only_passing));
         self.shuffle(&mut instances);
-        Ok((instances, index))
+        instances
     }
 
     fn shuffle(&self, instances: &mut [ServiceHealth]) {

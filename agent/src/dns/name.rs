@@ -33,6 +33,8 @@ pub(super) enum NameTarget {
         /// Only instances that have a port with this name, which answers then contain.
         port: Option<String>,
     },
+    /// Healthy instances of a service with the tag `udp`, or all if no instance has that tag.
+    UdpService(String),
     /// Healthy instances that accept mesh connections for a service.
     Connect(String),
     /// Healthy ingress gateways for a service.
@@ -56,6 +58,7 @@ impl NameTarget {
     pub(super) fn service(&self) -> Option<&str> {
         match self {
             Self::Service { name, .. }
+            | Self::UdpService(name)
             | Self::Connect(name)
             | Self::Ingress(name)
             | Self::ApiGateway(name)
@@ -175,9 +178,12 @@ fn service(parts: &[String]) -> NameTarget {
     let joined = |tags: &[String]| (!tags.is_empty()).then(|| tags.join("."));
     let (name, tag, port) = match parts {
         [] => return NameTarget::Unknown,
+        [name, tag] if name.len() > 1 && name.starts_with('_') && tag == "_udp" => {
+            return NameTarget::UdpService(name[1..].to_owned());
+        }
         [name, tag] if name.starts_with('_') && tag.starts_with('_') => {
-            // A protocol does not select instances.
-            let tag = Some(&tag[1..]).filter(|tag| !matches!(*tag, "tcp" | "udp" | ""));
+            // The default protocol does not select instances.
+            let tag = Some(&tag[1..]).filter(|tag| !matches!(*tag, "tcp" | ""));
             (&name[1..], tag.map(str::to_owned), None)
         }
         [tags @ .., port, word, name] if word == "port" => {
@@ -300,7 +306,6 @@ mod tests {
             ("a.b.web.service.consul.", Some("a.b")),
             ("_web._v1.service.consul.", Some("v1")),
             ("_web._tcp.service.dc1.consul.", None),
-            ("_web._udp.service.consul.", None),
         ] {
             assert_eq!(asked(name), web(tag), "{name}");
         }

@@ -22,6 +22,7 @@ use agent_state::{
     Weights,
 };
 
+mod addresses;
 mod datacenters;
 mod mesh;
 mod names;

@@ -54,6 +54,7 @@ mod event;
 mod fake_node;
 mod future_sizes;
 mod http_config;
+mod indexes;
 mod intentions;
 mod kv;
 mod local;

@@ -67,11 +67,6 @@ impl Execution {
                 let none = Instances::new(selection, name, datacenter, &[]);
                 return Ok(Fact::Instances(none));
             }
-            Outcome::TokenHidden => {
-                return Ok(Fact::Unavailable(format!(
-                    "the proxy's token finds no instances, and this agent has no access to the token of the prepared query {name:?}: grant the proxy's token service:read and node:read"
-                )));
-            }
         };
         let is_empty = executed.instances.is_empty();
         // The instances in a datacenter that does not respond may still work.
@@ -105,6 +100,10 @@ impl prepared::Reader for Recorder<'_> {
 
     fn datacenter(&self) -> &str {
         self.datacenter
+    }
+
+    fn translates_addresses(&self) -> bool {
+        false
     }
 
     async fn datacenters(&self) -> Result<Vec<String>, Error> {

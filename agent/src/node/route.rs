@@ -28,6 +28,7 @@ pub(super) mod found;
 mod leader_hint;
 pub(super) mod listen;
 mod local_shortage;
+mod prepared_search;
 mod read;
 mod read_index;
 mod remote_datacenter;

@@ -2,8 +2,9 @@
 
 use super::{failover, health_query, matches, render};
 use crate::rpc::{self, Reply};
+use crate::translate;
 use agent_acl::HIDDEN_SECRET;
-use agent_state::{Answer, PreparedQuery, Query, ServiceHealth};
+use agent_state::{Answer, PreparedQuery, PreparedSearch, Query, ServiceHealth};
 
 /// Whose permissions a read has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +34,9 @@ pub(crate) trait Reader: Send {
     /// The datacenter in which the query is executed.
     fn datacenter(&self) -> &str;
 
+    /// Whether instances of other datacenters get their WAN addresses.
+    fn translates_addresses(&self) -> bool;
+
     /// All datacenters, the nearest first.
     fn datacenters(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>> + Send;
 
@@ -49,9 +53,6 @@ pub(crate) trait Reader: Send {
 pub(crate) enum Outcome<E> {
     /// No query has that name or ID.
     NoSuchQuery,
-    /// The query has a token that this agent may not know, and ACLs hide every instance from the caller. An empty result
-    /// would be wrong.
-    TokenHidden,
     Executed(Box<Executed<E>>),
 }
 
@@ -86,7 +87,23 @@ pub(crate) async fn execute<R: Reader>(
     let Some(query) = query else {
         return Ok(Outcome::NoSuchQuery);
     };
-    let (mut instances, mut is_filtered) = search(reader, &query, connect, None).await?;
+    let mut search = Search {
+        name,
+        query: &query,
+        connect,
+        is_delegated: has_hidden_token(&query),
+    };
+    let mut instances = match search.run(reader, None).await {
+        // Servers before 0.5.0 do not search for others, so the caller's token has to do.
+        Err(error) if search.is_delegated => {
+            search.is_delegated = false;
+            match search.run(reader, None).await? {
+                (instances, true) if instances.is_empty() => return Err(error),
+                (instances, _) => instances,
+            }
+        }
+        found => found?.0,
+    };
     let (mut failed_over_to, mut failovers, mut failures) = (None, 0, Vec::new());
     let settings = &query.service.failover;
     if instances.is_empty() && (settings.nearest_n > 0 || !settings.datacenters.is_empty()) {
@@ -94,20 +111,14 @@ pub(crate) async fn execute<R: Reader>(
         others.retain(|name| name != reader.datacenter());
         for other in failover(settings, &others) {
             failovers += 1;
-            match search(reader, &query, connect, Some(&other)).await {
-                Ok((found, filtered)) => {
-                    (instances, failed_over_to) = (found, Some(other));
-                    is_filtered |= filtered;
-                }
+            match search.run(reader, Some(&other)).await {
+                Ok((found, _)) => (instances, failed_over_to) = (found, Some(other)),
                 Err(error) => failures.push((other, error)),
             }
             if !instances.is_empty() {
                 break;
             }
         }
-    }
-    if instances.is_empty() && is_filtered && has_hidden_token(&query) {
-        return Ok(Outcome::TokenHidden);
     }
     Ok(Outcome::Executed(Box::new(Executed {
         query,
@@ -140,18 +151,43 @@ fn has_hidden_token(query: &PreparedQuery) -> bool {
     query.token == HIDDEN_SECRET
 }
 
-/// The matching instances in one datacenter, and whether ACLs hide others.
-async fn search<R: Reader>(
-    reader: &mut R,
-    query: &PreparedQuery,
+/// The search for the instances of a query.
+struct Search<'a> {
+    name: &'a str,
+    query: &'a PreparedQuery,
     connect: bool,
-    failover: Option<&str>,
-) -> Result<(Vec<ServiceHealth>, bool), R::Error> {
-    let read = reader.read(Authority::of(query), failover, health_query(query, connect));
-    let reply = read.await?;
-    let Answer::ServiceHealth(mut instances) = reply.answer else {
-        return Err(rpc::Error::Unknown.into());
-    };
-    instances.retain(|entry| matches(query, entry));
-    Ok((instances, reply.filtered))
+    /// Whether a server searches, because this agent may not know the query's token.
+    is_delegated: bool,
+}
+
+impl Search<'_> {
+    /// The matching instances in one datacenter, and whether ACLs hide others.
+    async fn run<R: Reader>(
+        &self,
+        reader: &mut R,
+        failover: Option<&str>,
+    ) -> Result<(Vec<ServiceHealth>, bool), R::Error> {
+        let (datacenter, query) = if self.is_delegated {
+            let search = PreparedSearch {
+                name: self.name.to_owned(),
+                modify_index: self.query.modify_index,
+                connect: self.connect,
+                failover: failover.map(str::to_owned),
+            };
+            (None, Query::PreparedSearch(Box::new(search)))
+        } else {
+            (failover, health_query(self.query, self.connect))
+        };
+        let mut reply = reader
+            .read(Authority::of(self.query), datacenter, query)
+            .await?;
+        if datacenter != failover && reader.translates_addresses() {
+            translate::to_wan(&mut reply.answer);
+        }
+        let Answer::ServiceHealth(mut instances) = reply.answer else {
+            return Err(rpc::Error::Unknown.into());
+        };
+        instances.retain(|entry| matches(self.query, entry));
+        Ok((instances, reply.filtered))
+    }
 }

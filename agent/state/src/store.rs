@@ -83,7 +83,7 @@ pub use mesh_topology::{GatewayBackend, GraphAnswer, GraphQuery, ServiceTopology
 pub use prepared::{
     PreparedQuery, PreparedQueryCommand, QueryDns, QueryFailover, QueryService, QueryTemplate,
 };
-pub use query::{Answer, Mergeable, Query, ServiceGroup};
+pub use query::{Answer, Mergeable, PreparedSearch, Query, ServiceGroup};
 pub use restore::{INDEX_MAX, RESTORE_PART_BYTES, RestoreCommand};
 pub use revisions::{
     Difference, Edit, RevisedTable, RevisionAnswer, RevisionCommand, RevisionQuery,
@@ -662,7 +662,7 @@ impl Tables {
     fn query(&self, query: &Query) -> Answer {
         let (kv, catalog, sessions) = (&self.kv, &self.catalog, &self.sessions);
         match query {
-            Query::Noop => Answer::Nothing,
+            Query::Noop | Query::PreparedSearch(_) => Answer::Nothing,
             Query::KvGet { key } => Answer::Kv(kv.entries.get(key)),
             Query::KvList { prefix } => Answer::KvList(kv.entries.with_prefix(prefix).collect()),
             Query::KvKeys { prefix, separator } => Answer::Keys(kv.keys(prefix, separator)),

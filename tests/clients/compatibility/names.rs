@@ -1,6 +1,6 @@
 use std::fmt::Write as _;
 
-use super::Status::{self, Missing, Same};
+use super::Status::{self, Differs, Missing, Same};
 use super::label;
 
 /// Kinds of DNS names: the kind, an example from the catalog of the test with `dig`, its record type, status and note.
@@ -10,7 +10,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
         "d.node.dc1.consul",
         "A",
         Same,
-        "A, AAAA, ANY, and TXT with the metadata",
+        "by name or ID; A, AAAA, ANY, and TXT with the metadata",
     ),
     (
         "`SERVICE.service[.DC]`",
@@ -30,8 +30,8 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
         "`_SERVICE._TAG.service[.DC]`",
         "_web._tcp.service.consul",
         "SRV",
-        Same,
-        "RFC 2782",
+        Differs,
+        "RFC 2782; `_udp` has all instances if none has that tag",
     ),
     (
         "`QUERY.query[.DC]`",

@@ -22,9 +22,6 @@ impl<A: Api> Lookup<A> {
         let executed = match prepared::execute(&mut DnsReader(self), name, false).await? {
             Outcome::Executed(executed) => *executed,
             Outcome::NoSuchQuery => return Ok(builder.nx_domain()),
-            Outcome::TokenHidden => return Err(rpc::Error::Refused(
-                "the DNS token finds no instances, and this agent has no access to the token of this prepared query: query a server's DNS interface, or grant the DNS token service:read and node:read".to_owned(),
-            )),
         };
         for (datacenter, error) in &executed.failures {
             tracing::error!(target: "dns", %datacenter, %error, "Failed querying for service in datacenter");
@@ -39,6 +36,8 @@ impl<A: Api> Lookup<A> {
         let datacenter = executed.failed_over_to.as_deref();
         let builder = RecordBuilder {
             datacenter: datacenter.unwrap_or(builder.datacenter),
+            is_translated: builder.is_translated
+                || datacenter.is_some() && self.translate_wan_addrs,
             ..*builder
         };
         let ttl = agent_types::duration::parse(&query.dns.ttl).ok();
@@ -99,6 +98,10 @@ impl<A: Api> prepared::Reader for DnsReader<'_, A> {
 
     fn datacenter(&self) -> &str {
         &self.0.domains.datacenter
+    }
+
+    fn translates_addresses(&self) -> bool {
+        self.0.translate_wan_addrs
     }
 
     async fn datacenters(&self) -> Result<Vec<String>, rpc::Error> {

@@ -60,11 +60,6 @@ impl Headers {
         }
     }
 
-    /// The Raft index of the result.
-    pub(in crate::http) fn index(&self) -> u64 {
-        self.index
-    }
-
     /// Whether ACLs removed entries from the result.
     pub(in crate::http) fn is_filtered(&self) -> bool {
         self.filtered

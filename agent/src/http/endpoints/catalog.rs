@@ -2,6 +2,7 @@
 
 pub(crate) mod bodies;
 mod check_definition;
+mod external_node;
 mod service_names;
 
 use std::collections::BTreeMap;
@@ -239,7 +240,7 @@ pub(crate) async fn register<A: Api>(
     let server = &named_in_body(server, &request.params, &body.datacenter);
     let command = Command::Register(Box::new(body.into_command(server.datacenter())?));
     server.admit_command(&request, &command)?;
-    server.apply(command).await?;
+    external_node::register(server, command).await?;
     let response = server.json(&request.params, &true);
     Ok(server.with_warning("/v1/catalog/register", unknown, response))
 }

@@ -228,11 +228,6 @@ async fn execute<A: Api>(
     let executed = match prepared::execute(&mut reader, name, params.is_set("connect")).await? {
         prepared::Outcome::Executed(executed) => *executed,
         prepared::Outcome::NoSuchQuery => return Err(not_found()),
-        prepared::Outcome::TokenHidden => {
-            return Err(Error::internal(
-                "this query runs with its own token, which this agent has no access to: send the request to a server",
-            ));
-        }
     };
     for (datacenter, error) in &executed.failures {
         tracing::error!(target: "http", %datacenter, error = %error.text, "Failed querying for service in datacenter");
@@ -282,6 +277,10 @@ impl<A: Api> prepared::Reader for RequestReader<'_, A> {
 
     fn datacenter(&self) -> &str {
         self.server.datacenter()
+    }
+
+    fn translates_addresses(&self) -> bool {
+        self.server.settings().translate_wan_addrs
     }
 
     async fn datacenters(&self) -> Result<Vec<String>, Error> {

@@ -41,7 +41,19 @@ pub(crate) async fn handle<A: Api>(
     let body = crate::http::request::ready_to_decode(body).await;
     let (bodies, unknown) = decode(&body)
         .map_err(|reason| Error::bad_request(format!("Failed to parse body: {reason}")))?;
-    let ops = read_ops(bodies, value_max)?;
+    let mut ops = read_ops(bodies, value_max)?;
+    for NodeOpBody { verb, node } in ops.iter_mut().filter_map(|op| op.node.as_mut()) {
+        // Transactions in the log select nodes by name only.
+        if verb == "get" && node.node.is_empty() && !node.id.is_empty() {
+            let query = Query::NodeServices {
+                node: node.id.clone(),
+            };
+            node.node = match Box::pin(read_now(server, &request.params, query)).await? {
+                Answer::NodeServices(Some(found)) => found.node.node.clone(),
+                _ => node.id.clone(),
+            };
+        }
+    }
     let ops = check_ops(ops, server.datacenter(), settings);
     let response = run(server, &request, ops).await?;
     Ok(server.with_warning("/v1/txn", unknown, response))

@@ -6,13 +6,12 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::catalog::unexpected;
-use crate::http::blocking::{BodyMeta, options, read};
+use crate::http::blocking::{BodyMeta, Read};
 use crate::http::error::Error;
 use crate::http::request::Request;
 use crate::http::response::Response;
 use crate::http::{Api, Server};
-use crate::node::ReadOptions;
-use agent_state::{Answer, Query, Service, ServiceNode};
+use agent_state::{Answer, NodeInfo, Query, Service};
 
 /// The service kinds that are counted separately, with Consul's names.
 const KINDS: [&str; 5] = [
@@ -71,43 +70,36 @@ pub(crate) async fn usage<A: Api>(
     request: &Request,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    let meta = BTreeMap::new();
-    let (answer, headers) = read(server, params, Query::Instances { meta }).await?;
-    let Answer::ServiceNodes(instances) = answer else {
-        return Err(unexpected());
-    };
-    // What was waited for is there; the second read does not wait once more.
-    let options = ReadOptions {
-        min_index: 0,
-        ..options(server.settings(), server.random(), params)?
-    };
-    let meta = BTreeMap::new();
-    let mut reply = server.api().read(Query::Nodes { meta }, options).await?;
-    reply.index = reply.index.max(headers.index());
+    let query = Query::NodeInfos { node: None };
+    let read = Read::new(server, params, &query)?;
+    let found = read.find(server, &query).await?;
+    let headers = read.headers(server, &found, found.index(&query));
+    let mut reply = found.reply(&query).await;
+    let headers = headers.filtered(server, reply.filtered);
     reply.last_contact = Duration::ZERO;
     let meta = BodyMeta::of(&reply, "leader");
-    let Answer::Nodes(nodes) = reply.answer else {
+    let Answer::NodeInfos(nodes) = reply.answer else {
         return Err(unexpected());
     };
-    let counts = count(nodes.len(), &instances);
+    let counts = count(&nodes);
     let shown = Usage {
-        usage: BTreeMap::from([(server.settings().datacenter.as_str(), counts)]),
+        usage: BTreeMap::from([(server.datacenter(), counts)]),
         meta,
     };
     Ok(headers.add_to(server.json(params, &shown)))
 }
 
-fn count<'a>(nodes: usize, instances: &'a [ServiceNode]) -> Counts<'a> {
+fn count(nodes: &[NodeInfo]) -> Counts<'_> {
     let is_native = |service: &Service| service.mesh.as_ref().is_some_and(|mesh| mesh.native);
     let mut counts = Counts {
-        nodes,
-        service_instances: instances.len(),
+        nodes: nodes.len(),
+        service_instances: nodes.iter().map(|node| node.services.len()).sum(),
         connect_service_instances: KINDS.into_iter().map(|kind| (kind, 0)).collect(),
         ..Counts::default()
     };
     counts.connect_service_instances.insert("connect-native", 0);
     let mut names = BTreeSet::new();
-    for ServiceNode { service, .. } in instances {
+    for service in nodes.iter().flat_map(|node| &node.services) {
         names.insert(&service.service);
         let kind = service.kind.as_str();
         if let Some(count) = counts.connect_service_instances.get_mut(kind) {

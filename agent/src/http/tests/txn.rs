@@ -221,3 +221,28 @@ async fn a_body_that_is_no_list_of_operations_is_refused() {
     }
     assert_eq!(bench.get("/v1/txn").await.status, 405);
 }
+
+#[tokio::test]
+async fn a_node_is_found_by_its_id_which_only_an_agent_reserves() {
+    let bench = TestServer::new();
+    for (number, check, status) in [(1, "c", 200), (2, SERF_HEALTH, 200), (3, "c", 500)] {
+        let id = Uuid::from_u128(number);
+        let check = json!({"CheckID": check, "Name": "c", "Status": "passing"});
+        let body = json!({"Node": "db", "ID": id, "Address": "10.0.0.1", "Check": check});
+        assert_eq!(
+            bench
+                .put("/v1/catalog/register", body.to_string())
+                .await
+                .status,
+            status
+        );
+        let get = json!([{"Node": {"Verb": "get", "Node": {"ID": id}}}]);
+        for found in [
+            bench.get(&format!("/v1/catalog/node/{id}")).await,
+            bench.get(&format!("/v1/catalog/node-services/{id}")).await,
+            bench.put("/v1/txn", get.to_string()).await,
+        ] {
+            assert_eq!(found.body.contains("10.0.0.1"), status == 200, "{found:?}");
+        }
+    }
+}

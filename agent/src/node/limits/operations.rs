@@ -294,6 +294,7 @@ impl Operation {
             Query::Txn(_) => "Txn.Read",
             Query::PreparedQueries => "PreparedQuery.List",
             Query::PreparedQuery { .. } => "PreparedQuery.Get",
+            Query::PreparedSearch(_) => "PreparedQuery.Execute",
             Query::Coordinates => "Coordinate.ListNodes",
             Query::NodeCoordinate { .. } => "Coordinate.Node",
             Query::Entries { .. } => "ConfigEntry.List",

@@ -11,6 +11,7 @@ use crate::config::Bootstrap;
 use crate::node::limits::ReplyShare;
 use crate::node::security::access::Caller;
 use crate::rpc::{self, Answer, Request, Response};
+use agent_state::Query;
 
 impl Node {
     /// Answers a request that arrived over RPC, until `deadline`. It is never forwarded: the sender finds the leader
@@ -70,6 +71,13 @@ impl Node {
             Request::Propose(bytes) => Box::pin(async move {
                 let proposed = server.propose(&self.caller, bytes, deadline).await;
                 Response(proposed.map(Answer::Applied))
+            }),
+            Request::Read(Query::PreparedSearch(search), options) => Box::pin(async move {
+                Response(
+                    self.search_prepared(server, &search, &options)
+                        .await
+                        .map(read_answer),
+                )
             }),
             Request::Read(query, options) => Box::pin(async move {
                 match server.read_for(&self.caller, &query, &options).await {

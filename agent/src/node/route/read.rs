@@ -67,6 +67,9 @@ impl Node {
         if let Err(refused) = self.check_rate_limit(|| Operation::of_query(query)) {
             return Some(Err(refused));
         }
+        if matches!(query, Query::PreparedSearch(_)) {
+            return None;
+        }
         let server = self.own_server().filter(|_| !self.lacks_primary_token())?;
         server.read_at_once(&self.caller, query, options)
     }
@@ -94,6 +97,20 @@ impl Node {
             self.fetch_primary_token().await;
             // The deadline applies to all attempts together.
             let until = Instant::now() + options.wait;
+            if let Query::PreparedSearch(search) = query {
+                return Box::pin(self.retry_while_leaderless(
+                    until + CALL_TIMEOUT,
+                    move || async move {
+                        match self.search_prepared(server, search, options).await {
+                            Err(Error::NoLeader) if !server.leads() => {
+                                self.find_at_leader(query, options, until).await
+                            }
+                            reply => reply.map(|reply| Found::from(std::sync::Arc::new(reply))),
+                        }
+                    },
+                ))
+                .await;
+            }
             if options.consistency == Consistency::Stale
                 && let Some(found) = server.read_stale(&self.caller, query, options, until).await
             {

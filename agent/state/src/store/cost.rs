@@ -136,6 +136,7 @@ impl Tables {
             | Query::ClusterId
             | Query::Autopilot
             | Query::PreparedQuery { .. }
+            | Query::PreparedSearch(_)
             | Query::NodeCoordinate { .. }
             | Query::Entry { .. }
             | Query::Chain(_)

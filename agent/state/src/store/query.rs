@@ -72,7 +72,7 @@ pub enum Query {
     },
     /// Services on a node.
     NodeServices {
-        /// Its name; case does not matter.
+        /// Its name or ID; case does not matter.
         node: String,
     },
     /// Checks on a node.
@@ -221,6 +221,22 @@ pub enum Query {
         /// Its name; case does not matter.
         node: String,
     },
+    /// The instances that a prepared query finds with its own token, as [`Answer::ServiceHealth`]. A server turns it into
+    /// other queries, and the store has no answer to it. Release 0.4.0 does not know it.
+    PreparedSearch(Box<PreparedSearch>),
+}
+
+/// The search of a prepared query in one datacenter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreparedSearch {
+    /// The name or ID by which the query is executed.
+    pub name: String,
+    /// `ModifyIndex` of the query, so that no cache or lagging server answers for an earlier definition.
+    pub modify_index: u64,
+    /// Whether it asks for mesh endpoints.
+    pub connect: bool,
+    /// A datacenter of its failover; `None` for its own.
+    pub failover: Option<String>,
 }
 
 /// Services that the control plane for Envoy lists. Append only.
@@ -478,7 +494,10 @@ impl Tables {
         match query {
             // Servers wait for a log index with this query.
             Query::Noop => Indexes::same(self.last_index),
-            Query::Txn(_) => Indexes::same(self.state_index()),
+            // The history does not record when it has dropped a revision.
+            Query::Txn(_) | Query::Revisions(_) | Query::PreparedSearch(_) => {
+                Indexes::same(self.state_index())
+            }
             Query::KvGet { key } => kv.key_indexes(key),
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => kv.prefix_indexes(prefix),
             Query::Nodes { .. } => Indexes::same(catalog.index.nodes),
@@ -505,7 +524,6 @@ impl Tables {
             Query::CaConfig => self.ca.config_indexes(),
             Query::Acl(query) => self.acl.indexes(query),
             Query::History => self.history.indexes(),
-            Query::Revisions(_) => Indexes::same(kv.index.max(self.entries.index)),
             Query::AddressOwners { .. } => {
                 Indexes::same(catalog.index.nodes.max(catalog.index.services))
             }
@@ -519,7 +537,15 @@ impl Tables {
                     None => catalog.index.checks,
                 },
             },
-            Query::NodeInfos { node: None } => Indexes::same(catalog.index.any()),
+            // Summaries of services add the config entries of gateways to this answer.
+            Query::NodeInfos { node: None } => {
+                Indexes::same(catalog.index.any().max(self.entries.index))
+            }
+            Query::NodeServices { node } if Uuid::try_parse(node).is_ok() => {
+                // An ID can move to another node.
+                let row = catalog.node_by_name_or_id(node);
+                Indexes::same(row.map_or(0, |row| row.index).max(catalog.index.nodes))
+            }
             Query::NodeInfos { node: Some(node) } | Query::NodeInventory { node } => Indexes {
                 shown: catalog.index.any(),
                 ..catalog.node_indexes(node)

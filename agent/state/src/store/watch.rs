@@ -65,12 +65,14 @@ impl Topic {
             | Query::NodeInfos { node: None }
             | Query::Graph(_)
             | Query::Revisions(_)
+            | Query::PreparedSearch(_)
             | Query::IngressHealth { .. } => Topic::Applied,
             Query::KvGet { key } => Topic::Key(key.as_str().into()),
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => {
                 Topic::Prefix(prefix.as_str().into())
             }
             Query::Nodes { .. } => Topic::Nodes,
+            Query::NodeServices { node } if Uuid::try_parse(node).is_ok() => Topic::Applied,
             Query::Node { node }
             | Query::NodeServices { node }
             | Query::NodeChecks { node }

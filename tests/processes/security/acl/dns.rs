@@ -3,7 +3,7 @@
 use hickory_proto::rr::RecordType;
 use serde_json::json;
 
-use super::{AclServer, MANAGEMENT_TOKEN};
+use super::{AclServer, MANAGEMENT_TOKEN, cluster_with_acls, request};
 
 const DNS_TOKEN: &str = "11111111-2222-3333-4444-555555555555";
 
@@ -51,5 +51,43 @@ fn dns_answers_follow_the_permissions_of_the_dns_token() {
         for _ in 0..2 {
             assert_eq!(resolve(&server, "web.service.consul."), wanted, "{nodes}");
         }
+    }
+}
+
+#[test]
+fn every_agent_executes_a_prepared_query_with_its_token() {
+    let cluster = cluster_with_acls();
+    let write = |method: &str, path: &str, body: serde_json::Value| {
+        let path = format!("/v1/{path}?token={MANAGEMENT_TOKEN}");
+        let reply = request(&cluster, "A", method, &path, &body.to_string());
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    };
+    for tag in ["a", "b"] {
+        let service = json!({"Service": "web", "Tags": [tag]});
+        write(
+            "PUT",
+            "catalog/register",
+            json!({"Node": format!("node-{tag}"), "Address": "127.1.0.1", "Service": service}),
+        );
+    }
+    let service = json!({"Service": "web", "Tags": ["a"]});
+    write(
+        "POST",
+        "query",
+        json!({"Name": "q", "Token": MANAGEMENT_TOKEN, "Service": service}),
+    );
+    for name in ["A", "B", "C", "D"] {
+        for mode in ["", "stale", "cached"] {
+            tests::eventually(&format!("{name} finds one with ?{mode}"), || {
+                let text = cluster[name]
+                    .get(&format!("/v1/query/q/execute?{mode}"))
+                    .text();
+                (text.contains("node-a") && !text.contains("node-b"))
+                    .then_some(())
+                    .ok_or(text)
+            });
+        }
+        let answer = tests::resolve(&cluster[name], "q.query.consul.", RecordType::A);
+        assert_eq!(answer.answers.len(), 1, "{name}");
     }
 }

@@ -78,6 +78,11 @@ impl Catalog {
         self.nodes.get(&*lower(name))
     }
 
+    pub(in crate::store) fn node_by_name_or_id(&self, text: &str) -> Option<&NodeRow> {
+        let by_id = || self.node_row(&self.node_with_id(&Uuid::try_parse(text).ok()?)?.node);
+        self.node_row(text).or_else(by_id)
+    }
+
     pub(in crate::store) fn nodes_with(&self, meta: &BTreeMap<String, String>) -> Vec<Arc<Node>> {
         self.rows_with(meta).map(|row| row.node.clone()).collect()
     }
@@ -186,7 +191,7 @@ impl Catalog {
     }
 
     pub(in crate::store) fn services_on(&self, name: &str) -> Option<ServicesOfNode> {
-        self.node_row(name).map(|row| ServicesOfNode {
+        self.node_by_name_or_id(name).map(|row| ServicesOfNode {
             node: row.node.clone(),
             services: row.services.values().cloned().collect(),
         })

@@ -1,0 +1,78 @@
+//! Which address and port an answer has.
+
+use super::*;
+use agent_state::ServiceAddress;
+
+async fn data(dns: &TestServer, name: &str, kind: RecordType) -> Vec<String> {
+    let answers = dns.ask(&format!("{name}.consul."), kind).await.answers;
+    answers.iter().map(|one| one.data.to_string()).collect()
+}
+
+#[tokio::test]
+async fn the_address_is_of_the_requested_family_and_never_the_name_itself() {
+    let dns = TestServer::new("");
+    let id = uuid::Uuid::from_u128(7);
+    let row = NodeRow {
+        id: Some(id),
+        tagged_addresses: [("lan_ipv6".to_owned(), "fd00::1".to_owned())].into(),
+        ..node("n", "10.0.0.1")
+    };
+    let tagged = ServiceAddress {
+        address: "10.0.0.3".into(),
+        port: 0,
+    };
+    let dual = Service {
+        tagged_addresses: [("lan_ipv4".to_owned(), tagged)].into(),
+        ..service("fd00::3", 80, &[])
+    };
+    for (instance, v4, v6) in [
+        (service("", 80, &[]), "10.0.0.1", "fd00::1"),
+        (
+            service("Web.service.consul", 80, &[]),
+            "10.0.0.1",
+            "fd00::1",
+        ),
+        (service("10.0.0.2", 80, &[]), "10.0.0.2", ""),
+        (dual, "10.0.0.3", "fd00::3"),
+    ] {
+        dns.register(row.clone(), vec![instance], vec![]);
+        assert_eq!(data(&dns, "web.service", RecordType::A).await, [v4]);
+        assert_eq!(
+            data(&dns, "web.service", RecordType::AAAA).await.concat(),
+            v6
+        );
+    }
+    for name in ["n.node", &format!("{id}.node")] {
+        assert_eq!(data(&dns, name, RecordType::AAAA).await, ["fd00::1"]);
+    }
+}
+
+#[tokio::test]
+async fn udp_selects_by_tag_once_an_instance_has_it() {
+    let dns = TestServer::new("");
+    for (node, port, tag, status, wanted) in [
+        (
+            "a",
+            601,
+            "tcp",
+            CheckStatus::Passing,
+            "1 7 601 a.node.dc1.consul.",
+        ),
+        (
+            "b",
+            514,
+            "udp",
+            CheckStatus::Passing,
+            "1 7 514 b.node.dc1.consul.",
+        ),
+        ("b", 514, "udp", CheckStatus::Critical, ""),
+    ] {
+        dns.web(node, "10.0.0.1", service("", port, &[tag]), status);
+        assert_eq!(
+            data(&dns, "_web._udp.service", RecordType::SRV)
+                .await
+                .concat(),
+            wanted
+        );
+    }
+}

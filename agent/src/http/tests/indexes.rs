@@ -1,0 +1,132 @@
+//! Under random writes, no body changes under the same index.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use agent_env::{Random as _, SeededRandom};
+use agent_state::{RevisionCommand, RevisionSettings, VirtualIpCommand};
+
+/// The reads of keys, catalog, sessions, queries and config entries that have an index.
+const READS: &str = "kv/a/a kv/a/?recurse kv/?keys&separator=/
+    history/kv/a/?recurse history/kv/a/?deleted history/config/?recurse undo/kv/a/?recurse
+    catalog/nodes catalog/nodes?node-meta=k:a catalog/services catalog/services?node-meta=k:a
+    catalog/services?filter=NodeMeta.k==a catalog/service/a catalog/service/out catalog/connect/a
+    catalog/service/proxy?merge-central-config catalog/node/a catalog/node-services/a?merge-central-config
+    catalog/node/00000000-0000-0000-0000-000000000001 catalog/gateway-services/out catalog/gateway-services/in
+    health/node/a health/checks/a health/checks/a?node-meta=k:a health/service/a health/service/a?passing
+    health/service/proxy health/service/out health/connect/a health/ingress/a health/state/any
+    health/state/critical health/state/any?node-meta=k:a
+    session/list session/node/a query config/service-defaults config/service-defaults/a discovery-chain/a
+    connect/intentions connect/intentions/match?by=destination&name=a exported-services operator/usage
+    internal/ui/nodes internal/ui/node/a internal/ui/services internal/ui/catalog-overview
+    internal/ui/service-topology/a?kind= internal/ui/gateway-services-nodes/out internal/ui/gateway-intentions/out";
+
+/// Method, path and body of a write, which may be refused.
+fn random_write(random: &SeededRandom) -> (&'static str, String, Value) {
+    let pick = |all: &[&'static str]| all[random.below(all.len() as u64) as usize];
+    let name = || pick(&["a", "a", "b"]);
+    let put = |path: &str, body| ("PUT", path.to_owned(), body);
+    let delete = |path: String| ("DELETE", path, Value::Null);
+    let (service, kind) = [
+        (name(), ""),
+        (name(), ""),
+        ("proxy", "connect-proxy"),
+        ("out", "terminating-gateway"),
+        ("in", "ingress-gateway"),
+    ][random.below(5) as usize];
+    let linked = json!([{"Name": pick(&["a", "b", "*"])}]);
+    let entry = match random.below(7) {
+        0 => json!({"Kind": "terminating-gateway", "Name": "out", "Services": linked}),
+        1 => {
+            json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": [{"Port": 1, "Services": [{"Name": name()}]}]})
+        }
+        2 => {
+            json!({"Kind": "service-defaults", "Name": name(), "MaxInboundConnections": random.below(3)})
+        }
+        3 => {
+            json!({"Kind": "service-resolver", "Name": name(), "ConnectTimeout": pick(&["1s", "2s"])})
+        }
+        4 => json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"k": name()}}),
+        5 => {
+            json!({"Kind": "exported-services", "Name": "default", "Services": [{"Name": linked[0]["Name"], "Consumers": [{"Peer": "p"}]}]})
+        }
+        _ => {
+            json!({"Kind": "service-intentions", "Name": linked[0]["Name"], "Sources": [{"Name": name(), "Action": pick(&["allow", "deny"])}]})
+        }
+    };
+    let mut rows = json!({"Node": name(), "Address": "10.0.0.1", "SkipNodeUpdate": true});
+    match random.below(21) {
+        0..=4 => {
+            rows["Service"] =
+                json!({"Service": service, "Kind": kind, "Port": 1, "Tags": [name()]});
+            if kind == "connect-proxy" {
+                rows["Service"]["Proxy"] = json!({"DestinationServiceName": name()});
+            }
+            put("catalog/register", rows)
+        }
+        5..=7 => {
+            rows["Check"] = json!({"Name": name(), "ServiceID": pick(&["", "a", service]), "Status": pick(&["passing", "critical"])});
+            put("catalog/register", rows)
+        }
+        8 => put(
+            "catalog/register",
+            json!({"Node": name(), "Address": "10.0.0.2", "NodeMeta": {"k": name()}, "ID": Uuid::from_u128(1 + u128::from(random.below(2)))}),
+        ),
+        9 | 10 => put(
+            "catalog/deregister",
+            json!({"Node": name(), "ServiceID": pick(&["", service]), "CheckID": pick(&["", "a", "b"])}),
+        ),
+        11..=14 => put("config", entry),
+        15 => delete(format!("config/{}/{}", entry["Kind"], entry["Name"]).replace('"', "")),
+        16 | 17 => put(&format!("kv/{}/{}", name(), name()), json!(name())),
+        18 => delete(format!(
+            "{}/{}?recurse",
+            pick(&["kv", "history/kv"]),
+            name()
+        )),
+        19 => put("session/create", json!({"Node": name(), "NodeChecks": []})),
+        _ => (
+            "POST",
+            "query".to_owned(),
+            json!({"Name": name(), "Service": {"Service": name()}}),
+        ),
+    }
+}
+
+#[tokio::test]
+async fn a_body_changes_only_with_a_higher_index() {
+    let (bench, random) = (TestServer::new(), SeededRandom::new(1));
+    let history = RevisionSettings {
+        max_age: Duration::from_secs(60),
+        max_bytes: 2000,
+        excluded: Vec::new(),
+    };
+    bench
+        .fake
+        .apply(Command::Revisions(Box::new(RevisionCommand::Configure(
+            Some(history),
+        ))));
+    bench.fake.apply(Command::Virtual(VirtualIpCommand::Begin));
+    let mut constant: BTreeSet<_> = READS.split_whitespace().collect();
+    let (mut last, mut faults) = (BTreeMap::new(), BTreeMap::new());
+    for _ in 0..200 {
+        let (method, write, body) = random_write(&random);
+        bench
+            .send(method, &format!("/v1/{write}"), body.to_string())
+            .await;
+        for path in READS.split_whitespace() {
+            let got = bench.get(&format!("/v1/{path}")).await;
+            assert_ne!(got.header("x-consul-index"), "", "{path}: {got:?}");
+            if let Some((index, old)) = last.insert(path, (got.index(), got.body.clone()))
+                && old != got.body
+            {
+                constant.remove(path);
+                if got.index() <= index {
+                    faults.insert(path, format!("{method} {write} {body}"));
+                }
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+    assert!(constant.is_empty(), "no write has changed {constant:?}");
+}
