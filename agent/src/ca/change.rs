@@ -16,6 +16,9 @@ use agent_state::{CaCommand, CaConfig, CaRoot, Store};
 /// Minimum validity of a cross-signed root. Consul's value.
 const CROSS_SIGNED_TTL_MIN: Duration = Duration::from_secs(7 * 24 * 3600);
 
+/// Most cross-signed roots in the chain of a certificate. rustls accepts six intermediates, and a secondary adds one.
+const CROSS_SIGNED_MAX: usize = 4;
+
 /// A configuration change requested through the API.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
@@ -236,10 +239,15 @@ fn rotate(
         return Ok(old);
     }
     old.retain(|root| root.id != new.id);
+    let links = old.len().min(CROSS_SIGNED_MAX);
     if let Some(active) = old.iter_mut().find(|root| root.active) {
         let life = CROSS_SIGNED_TTL_MIN.max(settings.leaf_ttl * 2);
         match cert::cross_sign(&new, active, life, cross_stamp) {
-            Ok(pem) => new.intermediate_certs = vec![pem],
+            Ok(pem) => {
+                // A proxy without a stream may know only a root from before the last rotation.
+                new.intermediate_certs = [&[pem], &active.intermediate_certs[..]].concat();
+                new.intermediate_certs.truncate(links);
+            }
             Err(_) if update.without_cross_signing => {}
             Err(error) => {
                 return Err(Error::Settings(format!(

@@ -367,3 +367,15 @@ fn stale_or_unsupported_update_changes_nothing() {
     assert_eq!(ca.apply(again), Outcome::Bool(false));
     assert_eq!(ca.root().id, root);
 }
+
+#[test]
+fn the_first_root_verifies_new_certificates_after_four_rotations() {
+    let mut ca = TestCa::new(json!({}));
+    let first = ca.root().root_cert;
+    for bits in [384, 256, 384, 256] {
+        assert_eq!(ca.set(json!({"PrivateKeyBits": bits}), NOW), Ok(true));
+        for root in [&first, &ca.root().root_cert] {
+            assert_eq!(verify(&ca.leaf("web", NOW).cert, &[root], NOW), Ok(()));
+        }
+    }
+}
