@@ -3,6 +3,7 @@
 use super::list;
 use crate::rpc::{ProxyState, ProxyStatus};
 use agent_state::ANONYMOUS_ACCESSOR;
+use agent_state::entries::gateways::{API, TERMINATING};
 use agent_state::topology::CONNECT_PROXY;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
@@ -81,16 +82,12 @@ fn rejecting(proxies: &[&ProxyStatus]) -> Option<Problem> {
 
 fn unauthorized(proxies: &[&ProxyStatus]) -> Option<Problem> {
     let first = proxies.first()?;
-    let ProxyStatus { id, service, .. } = first;
+    let service = &first.service;
     let accessor = first.accessor_id.filter(|id| *id != ANONYMOUS_ACCESSOR);
     let detail = first.missing_permissions.first().unwrap_or(&first.reason);
     let steps = match (first.state, accessor) {
         (ProxyState::Refused, _) | (_, None) => vec![
-            Step::agent(
-                format!("If {id} has no token with service:write on {service}, create one:"),
-                "acl token create",
-                &[&format!("-service-identity={service}")],
-            ),
+            create_token(first),
             Step::manual(
                 "Restart its Envoy with that token, in `-token-file` of `agent connect envoy`.",
             ),
@@ -117,6 +114,27 @@ fn unauthorized(proxies: &[&ProxyStatus]) -> Option<Problem> {
         detail,
         steps,
     ))
+}
+
+/// Creates a token with all that this kind of proxy needs. With less, it would lose its listeners at the restart.
+fn create_token(proxy: &ProxyStatus) -> Step {
+    let ProxyStatus { id, service, .. } = proxy;
+    let text = format!("If {id} has no token with service:write on {service}, create one");
+    let create = |flags: &[&str]| Step::agent(format!("{text}:"), "acl token create", flags);
+    match proxy.kind.as_str() {
+        API => create(&[
+            "-templated-policy=builtin/api-gateway",
+            &format!("-var=name:{service}"),
+        ]),
+        TERMINATING => Step::agent(
+            format!(
+                "{text} with a `-service-identity` for {service} and for each service that this lists:"
+            ),
+            "config read",
+            &[&format!("-kind={TERMINATING}"), &format!("-name={service}")],
+        ),
+        _ => create(&[&format!("-service-identity={service}")]),
+    }
 }
 
 /// `verbs` are singular and plural. `detail` is about the first proxy, and may be empty.
@@ -150,4 +168,27 @@ fn problem(
         ));
     }
     Problem::new(kind, Severity::Warning, what, steps)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_new_token_fits_the_kind_of_proxy() {
+        for (kind, wanted) in [
+            (CONNECT_PROXY, "-service-identity=edge"),
+            (API, "builtin/api-gateway"),
+            (TERMINATING, "for each service"),
+        ] {
+            let proxy = ProxyStatus {
+                kind: kind.to_owned(),
+                service: "edge".to_owned(),
+                state: ProxyState::Refused,
+                ..ProxyStatus::default()
+            };
+            let problem = format!("{:?}", unauthorized(&[&proxy]));
+            assert!(problem.contains(wanted), "{problem}");
+        }
+    }
 }

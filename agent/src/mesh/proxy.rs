@@ -270,6 +270,14 @@ impl Proxy {
         if std::mem::take(&mut self.is_outdated) || self.built_for.as_ref() != Some(&wanted) {
             // After a restart, every proxy of the agent needs this at the same time.
             agent_env::move_to_pool().await;
+            if self.is_local()
+                && self
+                    .built_for
+                    .as_ref()
+                    .is_none_or(|(old, _)| *old != wanted.0)
+            {
+                self.warn_of_shared_ports(&wanted.0);
+            }
             self.build(&wanted.0, &wanted.1, stream);
             self.built_for = Some(wanted);
         }
@@ -450,6 +458,21 @@ impl Proxy {
             tracing::warn!(target: "envoy", proxy = self.id(), "{hidden}");
         }
         changes
+    }
+
+    fn warn_of_shared_ports(&self, service: &Service) {
+        let (services, datacenter) = (
+            self.node().local().services(),
+            &self.node().config().datacenter,
+        );
+        let mut others = services
+            .values()
+            .filter(|other| other.row.kind == service.kind);
+        if let Some(warning) =
+            others.find_map(|other| agent_xds::sidecar_conflict(service, &other.row, datacenter))
+        {
+            tracing::warn!(target: "envoy", proxy = self.id(), "{warning}");
+        }
     }
 
     fn warn_of_old_envoy(&self) {

@@ -133,9 +133,11 @@ impl<'a> View<'a> {
         self.is_complete.get()
     }
 
-    /// Reports a setting that is not applied, or a fact that cannot be had.
+    /// Reports a setting that is not applied. While a fact is unknown, that may be the only cause, so nothing is reported.
     pub(crate) fn warn(&self, warning: impl Into<String>) {
-        self.warnings.borrow_mut().insert(warning.into());
+        if self.is_complete() {
+            self.warnings.borrow_mut().insert(warning.into());
+        }
     }
 
     /// A fact, unless it is unknown or unavailable.
@@ -144,7 +146,9 @@ impl<'a> View<'a> {
         self.needs.borrow_mut().insert(need);
         match fact {
             None => self.is_complete.set(false),
-            Some(Fact::Unavailable(why)) => self.warn(why),
+            Some(Fact::Unavailable(why)) => {
+                self.warnings.borrow_mut().insert(why.clone());
+            }
             Some(fact) => return Some(fact),
         }
         None

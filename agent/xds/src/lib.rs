@@ -32,6 +32,7 @@ pub use facts::{Fact, Facts, Need};
 pub use instances::{Instances, Selection, Source};
 pub use model::{Chain, ExposedPath, ServiceIntentions};
 pub use parts::log_format::access_log_problem;
+pub use proxies::conflicts::{sidecar_conflict, upstream_conflict};
 pub use stream::{Rejection, Stream, TooManyNames};
 pub use subsets::Subsets;
 pub use warnings::entry_warnings;

@@ -1,6 +1,7 @@
 //! The resources of each kind of proxy.
 
 mod api_gateway;
+pub(crate) mod conflicts;
 pub(crate) mod ingress;
 mod mesh_gateway;
 mod sidecar;

@@ -145,10 +145,12 @@ impl World {
             uses_central_config: true,
             exposed_checks: Vec::new(),
         };
-        let mut facts = BTreeMap::new();
+        let (mut facts, mut logged) = (BTreeMap::new(), BTreeSet::new());
         loop {
             let built = Config::build(service, &agent, &self.recent_subsets, &facts, encoder);
+            logged.extend(built.warnings.clone());
             if let Some(config) = &built.config {
+                assert_eq!(logged, built.warnings, "an earlier pass has warned falsely");
                 let endpoints = config.assignments.iter();
                 let endpoints = endpoints.map(|(name, one)| one.resource(name, &facts));
                 let encoded = config.resources.iter().cloned().chain(endpoints).collect();

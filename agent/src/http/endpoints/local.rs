@@ -119,6 +119,11 @@ pub(crate) async fn register_service<A: Api>(
     );
     for service in raw.services().map_err(local::Error::from)? {
         server.authorize_registration(&service)?;
+        if let Some(conflict) =
+            agent_xds::upstream_conflict(&service.service, &server.settings().datacenter)
+        {
+            return Err(Error::bad_request(format!("Invalid service: {conflict}")));
+        }
     }
     let replace = request.params.is_set("replace-existing-checks");
     server.api().local().register_service(&raw, replace).await?;

@@ -223,6 +223,20 @@ impl UpstreamDefaults<'_> {
         self.with(self.protocol)
     }
 
+    /// Defaults for a prepared query. Its service is not known, so those that depend on the protocol or the route are left out.
+    fn of_query(&self) -> Fields {
+        let mut fields = self.of_any();
+        for key in [
+            "protocol",
+            "mesh_gateway",
+            "envoy_listener_json",
+            "envoy_cluster_json",
+        ] {
+            fields.shift_remove(key);
+        }
+        fields
+    }
+
     fn of(&self, name: &str) -> Fields {
         let defaults = self
             .found
@@ -271,9 +285,7 @@ fn upstreams(merged: &mut Fields, global: &Value, own: &Value, found: &dyn Entry
         .iter()
         .map(|one| text(one, "DestinationName").to_owned())
         .collect();
-    all.iter_mut()
-        .filter(|one| matches!(text(one, "DestinationType"), "" | "service"))
-        .for_each(|one| fill(one, &said));
+    all.iter_mut().for_each(|one| fill(one, &said));
     if transparent {
         // A transparent proxy also connects to services that are not listed as upstreams.
         let others = said.of_one.keys().copied();
@@ -291,7 +303,10 @@ fn upstreams(merged: &mut Fields, global: &Value, own: &Value, found: &dyn Entry
 
 /// Adds the defaults to a registered upstream.
 fn fill(upstream: &mut Value, said: &UpstreamDefaults<'_>) {
-    let mut said = said.of(text(upstream, "DestinationName"));
+    let mut said = match text(upstream, "DestinationType") {
+        "" | "service" => said.of(text(upstream, "DestinationName")),
+        _ => said.of_query(),
+    };
     let mode = said.shift_remove("mesh_gateway");
     let Value::Object(fields) = upstream else {
         return;

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use serde_json::{Value, json};
 
-use super::{transparent, upstreams};
+use super::{conflicts, transparent, upstreams};
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::fields::{Fields as _, extend, seconds};
@@ -35,8 +35,11 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     for path in paths.iter().chain(&builder.agent.exposed_checks) {
         add_exposed_path(builder, path);
     }
-    for upstream in &builder.proxy.upstreams {
-        upstreams::add(builder, upstream);
+    let all = &builder.proxy.upstreams;
+    for (at, upstream) in all.iter().enumerate() {
+        if conflicts::check(builder, upstream, &all[..at]) {
+            upstreams::add(builder, upstream);
+        }
     }
     if builder.proxy.is_transparent() {
         transparent::add(builder);

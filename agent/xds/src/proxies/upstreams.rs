@@ -78,7 +78,7 @@ pub(super) fn warn_of_shared_port(builder: &Builder<'_>, (host, port): (&str, u3
     }
 }
 
-fn bind_host(upstream: &Upstream) -> &str {
+pub(super) fn bind_host(upstream: &Upstream) -> &str {
     match upstream.local_bind_address.as_deref() {
         None | Some("localhost") => "127.0.0.1",
         Some(host) => host,

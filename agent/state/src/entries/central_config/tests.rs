@@ -57,7 +57,7 @@ fn upstreams_get_central_defaults() {
         found["Upstreams"],
         json!([{"DestinationName": "db", "Config": {"connect_timeout_ms": 1, "protocol": "tcp"}, "MeshGateway": {"Mode": "none"}},
                {"DestinationName": "cache", "MeshGateway": {"Mode": "local"}, "Config": {"protocol": "grpc", "connect_timeout_ms": 9}},
-               {"DestinationType": "prepared_query", "DestinationName": "q"}])
+               {"DestinationType": "prepared_query", "DestinationName": "q", "Config": {"connect_timeout_ms": 5}}])
     );
     // A transparent proxy may connect to services that its registration does not name.
     let found = merged("web", &json!({"Mode": "transparent"}), &entries);

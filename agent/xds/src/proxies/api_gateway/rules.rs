@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Chains, router};
 use crate::facts::View;
-use crate::fields::extend;
+use crate::fields::{Fields as _, extend};
 use crate::model::{
     Chain, Comparison, Condition, Filtering, GatewayRoute, Node, RouteStep, RoutedService, Rule,
 };
@@ -172,8 +172,8 @@ fn forward(
         route::set_timeouts(&mut action, timeouts);
     }
     let url = own.url_rewrite.as_ref().or(all.url_rewrite.as_ref());
-    if let Some(path) = url.and_then(|url| url.path.as_ref()) {
-        extend(&mut action, rewrite(condition, path));
+    if let Some(url) = url {
+        extend(&mut action, rewrite(condition, url.path.as_deref()));
     }
     Some(json!({"route": action}))
 }
@@ -184,11 +184,21 @@ fn behind_router(chain: &Chain) -> &Node {
     default_route.map_or(chain.start(), |route| chain.node(&route.next_node))
 }
 
-/// Replaces what a condition has matched of the path.
-fn rewrite(condition: &Condition, path: &str) -> Value {
-    let prefix = prefix(condition);
-    if prefix.ends_with('/') || !path.ends_with('/') {
+/// Replaces what a condition has matched of the path. Without `path`, a matched prefix is removed.
+fn rewrite(condition: &Condition, path: Option<&str>) -> Value {
+    if matches!(condition.path.r#match.as_str(), "exact" | "regex") {
         return json!({"prefix_rewrite": path});
+    }
+    let (prefix, path) = (prefix(condition), path.unwrap_or("/"));
+    if prefix.ends_with('/') == path.ends_with('/') {
+        return json!({"prefix_rewrite": path});
+    }
+    if let Some(stem) = prefix.strip_suffix('/') {
+        // Replacing `/` by `/api` makes `/api/users` of `/users`, and `/api` of `/`.
+        let pattern = format!("^{}(?:/$|(/))", regex_lite::escape(stem));
+        let mut rewrite = route::regex_rewrite(&pattern, path);
+        rewrite["substitution"] = format!("{}\\1", rewrite.text("substitution")).into();
+        return json!({"regex_rewrite": rewrite});
     }
     // Replacing `/api` by `/` must not make `//users` of `/api/users`.
     let pattern = format!("^{}/?", regex_lite::escape(prefix));

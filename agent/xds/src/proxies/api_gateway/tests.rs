@@ -254,3 +254,24 @@ fn the_router_of_the_only_service_applies_within_the_matches_of_the_rule() {
         [["/a", "/a/b", "nex"], ["/a", "", "web"]]
     );
 }
+
+#[test]
+fn a_rewrite_leaves_one_slash_between_the_new_prefix_and_the_rest() {
+    for (prefix, to, request, wanted) in [
+        ("/", "/v1", "/items", "/v1/items"),
+        ("/", "/v1", "/", "/v1"),
+        ("/old/", "/v1", "/old/items", "/v1/items"),
+        ("/old", "/v1/", "/old/items", "/v1/items"),
+        ("/old", "", "/old/items", "/items"),
+        ("/old", "", "/old", "/"),
+    ] {
+        let mut rules = to_web();
+        rules[0]["Matches"] = json!([{"Path": {"Match": "prefix", "Value": prefix}}]);
+        rules[0]["Filters"] = json!({"URLRewrite": {"Path": to}});
+        let served = serve(&world(json!({}), rules));
+        let rewrite = &routes(&served)[0]["route"]["regex_rewrite"];
+        let pattern = regex_lite::Regex::new(rewrite["pattern"].text("regex")).unwrap();
+        let substitution = rewrite.text("substitution").replace('\\', "$");
+        assert_eq!(pattern.replace(request, substitution), wanted);
+    }
+}

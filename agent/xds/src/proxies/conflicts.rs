@@ -1,0 +1,124 @@
+//! Upstreams that get in each other's way. Envoy binds with `SO_REUSEPORT`, so two listeners on one address share its
+//! connections without an error.
+
+use super::upstreams::{bind_host, id_of};
+use crate::config::Builder;
+use crate::model::{Proxy, Read as _, Upstream, UpstreamSettings};
+use agent_state::{Service, topology};
+
+/// Why a sidecar in `datacenter` cannot be registered: two of its upstreams have one local address.
+pub fn upstream_conflict(sidecar: &Service, datacenter: &str) -> Option<String> {
+    let all = Proxy::from_json(&topology::proxy(sidecar)).upstreams;
+    (0..all.len()).find_map(|at| taken_address(&all[at], &all[..at], datacenter))
+}
+
+/// A warning if two sidecars of one agent lead the same local address to different destinations.
+pub fn sidecar_conflict(sidecar: &Service, other: &Service, datacenter: &str) -> Option<String> {
+    // An own address suggests an own network namespace. Nomad maps a port of the host to `bind_port` instead.
+    if sidecar.id == other.id || sidecar.address != other.address {
+        return None;
+    }
+    let [own, theirs] = [sidecar, other].map(|one| Proxy::from_json(&topology::proxy(one)));
+    if own.config.bind_port.is_some() || theirs.config.bind_port.is_some() {
+        return None;
+    }
+    let conflict = own
+        .upstreams
+        .iter()
+        .find_map(|one| taken_address(one, &theirs.upstreams, datacenter))?;
+    Some(format!(
+        "if the sidecar {:?} runs in the same network namespace, requests reach the wrong service, because {conflict}",
+        other.id
+    ))
+}
+
+/// Warns of conflicts with the earlier upstreams of a sidecar. Returns whether the upstream can have a listener.
+pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstream]) -> bool {
+    let datacenter = builder.datacenter();
+    if let Some(conflict) = taken_address(upstream, earlier, datacenter) {
+        builder.view.warn(format!(
+            "{conflict}. Until then, only the first has a listener"
+        ));
+        return false;
+    }
+    let of_cluster = |one: &Upstream| UpstreamSettings {
+        balance_outbound_connections: String::new(),
+        envoy_listener_json: None,
+        ..one.config.clone()
+    };
+    let name = &upstream.destination_name;
+    let mut same_name = earlier.iter().filter(|one| one.destination_name == *name);
+    if same_name.any(|one| {
+        id_of(one, datacenter) == id_of(upstream, datacenter)
+            && of_cluster(one) != of_cluster(upstream)
+    }) {
+        builder.view.warn(format!(
+            "two upstreams lead to {name:?}, and may share a cluster with the limits and health checks of the first: give them the same Config"
+        ));
+    }
+    true
+}
+
+fn taken_address(upstream: &Upstream, others: &[Upstream], datacenter: &str) -> Option<String> {
+    let (port, socket) = (upstream.local_bind_port, &upstream.local_bind_socket_path);
+    // A custom listener has an address of its own.
+    let is_custom = |one: &Upstream| one.config.envoy_listener_json.is_some();
+    let other = others
+        .iter()
+        .filter(|one| one.local_bind_port == port)
+        .find(|one| {
+            let is_same = match port {
+                0 => socket.is_some() && one.local_bind_socket_path == *socket,
+                _ => bind_host(one) == bind_host(upstream),
+            };
+            is_same
+                && !is_custom(one)
+                && !is_custom(upstream)
+                && id_of(one, datacenter) != id_of(upstream, datacenter)
+        })?;
+    let address = match socket {
+        Some(path) if port == 0 => format!("LocalBindSocketPath {path}"),
+        _ => format!("LocalBindPort {port}"),
+    };
+    let [first, second] = [other, upstream].map(|one| id_of(one, datacenter));
+    Some(format!(
+        "the upstreams {first:?} and {second:?} both have {address}: change one"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::Kind;
+    use crate::tests::{World, sidecar};
+
+    fn to(name: &str, port: u16) -> Value {
+        json!({"DestinationName": name, "LocalBindPort": port, "Config": {"limits": {"max_connections": port}}})
+    }
+
+    #[test]
+    fn one_address_leads_to_one_destination() {
+        for (second, conflicts) in [(to("b", 1), true), (to("a", 1), false), (to("b", 2), false)] {
+            let both = sidecar("web", json!({"Upstreams": [to("a", 1), second]}));
+            assert_eq!(upstream_conflict(&both, "dc1").is_some(), conflicts);
+            let served = World::default().serve(&both);
+            assert_eq!(served.warnings.len(), usize::from(conflicts));
+            assert!(!served.names(Kind::Listener).contains(&"b:127.0.0.1:1"));
+            let web = sidecar("web", json!({"Upstreams": [to("a", 1)]}));
+            let mut other = sidecar("api", json!({"Upstreams": [second]}));
+            assert_eq!(sidecar_conflict(&web, &other, "dc1").is_some(), conflicts);
+            other.address = "10.0.0.2".to_owned();
+            assert_eq!(sidecar_conflict(&web, &other, "dc1"), None);
+        }
+    }
+
+    #[test]
+    fn other_limits_for_the_same_destination_are_warned_about() {
+        let web = sidecar("web", json!({"Upstreams": [to("a", 1), to("a", 2)]}));
+        World::default()
+            .serve(&web)
+            .assert_warns("give them the same Config");
+    }
+}
