@@ -31,7 +31,7 @@ pub(crate) fn move_raft_aside(directory: &Path, suffix: &str) -> io::Result<Path
 
 /// Id of the cluster that the Raft data belongs to, if it can be read.
 pub(crate) fn cluster(directory: &Path) -> Option<Uuid> {
-    let text = fs::read(directory.join(RAFT).join("identity.json")).ok()?;
+    let text = agent_env::bounded_file::read(directory.join(RAFT).join("identity.json")).ok()?;
     let identity: serde_json::Value = serde_json::from_slice(&text).ok()?;
     identity["cluster_id"].as_str()?.parse().ok()
 }

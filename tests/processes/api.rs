@@ -9,6 +9,7 @@ mod cut_off_server;
 mod dns;
 mod federation;
 pub(crate) mod grpc;
+mod huge_files;
 mod ipv6;
 mod kv;
 mod large_catalog;

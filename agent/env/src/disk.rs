@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::bounded_file::{SIZE_MAX_BYTES, checked_size};
 use super::shortage::sync_failed;
 
 mod monitored;
@@ -51,11 +52,10 @@ pub trait Disk: Send + Sync {
         DiskActivity::default()
     }
 
-    /// Reads a whole file.
+    /// Reads a whole file of up to [`SIZE_MAX_BYTES`].
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path)?;
-        let len = usize::try_from(file.len()?).map_err(io::Error::other)?;
-        let mut bytes = vec![0; len];
+        let mut bytes = vec![0; checked_size(file.len()?, SIZE_MAX_BYTES)?];
         let read = file.read_at(&mut bytes, 0)?;
         bytes.truncate(read);
         Ok(bytes)

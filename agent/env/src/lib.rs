@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 mod accepted;
 mod backoff;
+pub mod bounded_file;
 mod clock;
 mod descriptors;
 mod disk;

@@ -2,8 +2,7 @@
 //!
 //! Byte-order marks are no part of the text, UTF-16 is decoded, and lines end in LF alone.
 
-use std::fs;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Maximum size of a file, in bytes. Real ones have a few kilobytes; this protects the memory if the path is wrong.
@@ -54,21 +53,13 @@ pub enum Error {
 /// Names the file.
 pub fn read(path: impl AsRef<Path>) -> Result<String, Error> {
     let path = path.as_ref();
-    let failed = |source| Error::Read {
-        path: path.to_owned(),
-        source,
-    };
-    let mut bytes = Vec::new();
-    let file = fs::File::open(path).map_err(failed)?;
-    // Limited while reading, because the size of a device or pipe is unknown.
-    file.take(SIZE_MAX_BYTES + 1)
-        .read_to_end(&mut bytes)
-        .map_err(failed)?;
-    if bytes.len() as u64 > SIZE_MAX_BYTES {
-        return Err(Error::TooLarge {
-            path: path.to_owned(),
-        });
-    }
+    let bytes = crate::bounded_file::read_up_to(path, SIZE_MAX_BYTES).map_err(|source| {
+        let path = path.to_owned();
+        match source.kind() {
+            io::ErrorKind::FileTooLarge => Error::TooLarge { path },
+            _ => Error::Read { path, source },
+        }
+    })?;
     decode(bytes).map_err(|source| Error::NotText {
         path: path.to_owned(),
         source,
@@ -154,6 +145,8 @@ fn decode_utf16(
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {

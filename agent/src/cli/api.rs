@@ -248,7 +248,7 @@ fn variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> 
 /// The token in a file; `None` when the file is empty.
 fn read_token(file: &str) -> Result<Option<String>, Failure> {
     let failed = format!("Error loading token file {file}");
-    let bytes = std::fs::read(file).map_err(Failure::because(&failed))?;
+    let bytes = agent_env::bounded_file::read(file).map_err(Failure::because(&failed))?;
     let text = text_file::decode(bytes).map_err(Failure::because(&failed))?;
     // `jq .SecretID` prints it in quotes.
     let token = text.trim().trim_matches('"');

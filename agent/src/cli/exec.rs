@@ -84,10 +84,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     };
     match &flags.words[..] {
         [] => return wrong("Must specify a command to execute"),
-        [dash] if dash == "-" => {
-            let read = io.input.read_to_end(&mut spec.script);
-            read.map_err(Failure::because("Failed to read the script"))?;
-        }
+        [dash] if dash == "-" => spec.script = io.read_data(dash)?,
         words if flags.shell => spec.command = words.join(" "),
         words => spec.args = words.to_vec(),
     }

@@ -2,7 +2,10 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 
-use agent_env::text_file;
+use agent_env::{bounded_file, text_file};
+
+/// Limit of a value or an export of the KV store: that of a snapshot, which has all keys.
+const DATA_BYTES_MAX: u64 = agent_client::archive::ARCHIVE_BYTES_MAX as u64;
 
 /// The streams and the environment of a command. Tests replace them.
 pub(crate) struct Io<'a> {
@@ -48,11 +51,21 @@ impl Io<'_> {
         if file != "-" {
             return text_file::read(file).map_err(Failure::because(failed));
         }
-        let mut bytes = Vec::new();
-        self.input
-            .read_to_end(&mut bytes)
+        let bytes = bounded_file::read_stream(&mut self.input, bounded_file::SIZE_MAX_BYTES)
             .map_err(Failure::because(failed))?;
         text_file::decode(bytes).map_err(Failure::because(failed))
+    }
+
+    /// The data that an argument stands for: standard input for `-`, a file for `@FILE`, or else itself.
+    pub(crate) fn read_data(&mut self, argument: &str) -> Result<Vec<u8>, Failure> {
+        match argument.strip_prefix('@') {
+            Some(path) => bounded_file::read_up_to(path, DATA_BYTES_MAX).map_err(Failure::because(
+                &format!("Error! Failed to read file {path}"),
+            )),
+            None if argument == "-" => bounded_file::read_stream(&mut self.input, DATA_BYTES_MAX)
+                .map_err(Failure::because("Error! Failed to read standard input")),
+            None => Ok(argument.as_bytes().to_vec()),
+        }
     }
 
     /// Prints the help or the error of a command, and returns the exit code.

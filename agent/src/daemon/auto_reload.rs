@@ -2,7 +2,6 @@
 //!
 //! The contents are polled, which also works for replaced links, as in Kubernetes, and on network file systems.
 
-use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
@@ -48,7 +47,7 @@ fn fingerprint(reloader: &Reloader) -> u64 {
             .flatten()
             .chain(authorities.iter().flatten())
         {
-            fs::read(path).ok().hash(&mut hasher);
+            agent_env::bounded_file::read(path).ok().hash(&mut hasher);
         }
     }
     hasher.finish()

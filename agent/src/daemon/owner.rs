@@ -3,7 +3,6 @@
 //!
 //! The pod tells where it runs, because everything that the operator writes may have been copied with the volume.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -51,14 +50,14 @@ pub(super) async fn bind(
 ) -> Result<(), Error> {
     let path = directory.join(OWNER);
     if path.exists() {
-        let text = fs::read_to_string(&path);
+        let text = agent_env::bounded_file::read_to_string(&path);
         let text = text.map_err(failed("read", &path))?;
         let owner = text.trim();
         if owner == here {
             return Ok(());
         }
         let confirms = |path: &PathBuf| {
-            let text = fs::read_to_string(path.join(MOVED));
+            let text = agent_env::bounded_file::read_to_string(path.join(MOVED));
             text.is_ok_and(|text| text.split_whitespace().eq([owner, here]))
         };
         if config_paths.iter().any(confirms) {
@@ -86,6 +85,8 @@ async fn replace_identity(env: &Env, directory: &Path, role: Role) -> io::Result
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[tokio::test]

@@ -1,7 +1,6 @@
 //! Finds the pods of other agents through the Kubernetes API.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -121,7 +120,7 @@ impl ApiServer {
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    fs::read_to_string(path).map_err(|error| {
+    agent_env::bounded_file::read_to_string(path).map_err(|error| {
         format!(
             "the service account of this pod cannot be used: {}: {error}",
             path.display()
@@ -219,6 +218,8 @@ impl Pod {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use agent_env::RealNet;
     use agent_testing::{ScriptedAnswer, ScriptedServer};

@@ -176,7 +176,7 @@ pub fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
 /// # Errors
 /// When it cannot be read.
 pub fn read_unchanged(what: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
-    fs::read(path).map_err(|source| Error::Read {
+    agent_env::bounded_file::read(path).map_err(|source| Error::Read {
         what,
         path: path.to_owned(),
         source,

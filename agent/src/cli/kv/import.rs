@@ -48,7 +48,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         }
     };
     // Everything is decoded before the first key is written.
-    let entries = parse(read(data, io)?).map_err(|error| {
+    let entries = parse(io.read_data(data)?).map_err(|error| {
         let hint = match std::path::Path::new(data).is_file() {
             true => format!("; to read the file, write @{data}"),
             false => String::new(),
@@ -88,22 +88,6 @@ fn join(prefix: &str, key: &str) -> String {
     match prefix.trim_end_matches('/') {
         "" => key.to_owned(),
         prefix => format!("{prefix}/{key}"),
-    }
-}
-
-fn read(data: &str, io: &mut Io<'_>) -> Result<Vec<u8>, Failure> {
-    if data == "-" {
-        let mut text = Vec::new();
-        io.input
-            .read_to_end(&mut text)
-            .map_err(Failure::because("Error! Failed to read standard input"))?;
-        return Ok(text);
-    }
-    match data.strip_prefix('@') {
-        Some(path) => std::fs::read(path).map_err(Failure::because(&format!(
-            "Error! Failed to read file {path}"
-        ))),
-        None => Ok(data.as_bytes().to_vec()),
     }
 }
 

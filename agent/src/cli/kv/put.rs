@@ -116,19 +116,7 @@ fn conditions(flags: &Flags) -> Result<KvPut, Failure> {
 }
 
 fn read_value(text: &str, flags: &Flags, io: &mut Io<'_>) -> Result<Vec<u8>, Failure> {
-    let value = if text == "-" {
-        let mut value = Vec::new();
-        io.input
-            .read_to_end(&mut value)
-            .map_err(Failure::because("Error! Failed to read standard input"))?;
-        value
-    } else if let Some(path) = text.strip_prefix('@') {
-        std::fs::read(path).map_err(Failure::because(&format!(
-            "Error! Failed to read file {path}"
-        )))?
-    } else {
-        text.as_bytes().to_vec()
-    };
+    let value = io.read_data(text)?;
     if flags.base64 != Some(true) {
         return Ok(value);
     }

@@ -1,6 +1,5 @@
 //! Finds the data directory of the server that a command talks to.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -31,7 +30,7 @@ pub(super) async fn find(
         return Err(Failure::Message(text));
     }
     let path = given.unwrap_or_else(|| Path::new(text("DebugConfig", "DataDir")));
-    let id = fs::read_to_string(path.join("node-id"));
+    let id = agent_env::bounded_file::read_to_string(path.join("node-id"));
     let why = match id {
         Ok(id) if id.trim().eq_ignore_ascii_case(text("Config", "NodeID")) => {
             let path = path.to_owned();

@@ -1,7 +1,7 @@
 //! The location of a snapshot: a file, or an object in S3-compatible storage.
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use bytes::Bytes;
 use super::s3::{Retries, S3};
 use super::{S3Flags, decode, sha256};
 use crate::cli::Io;
-use agent_client::archive::{self, About};
-use agent_env::{OsRandom, Random as _, UnfinishedFile};
+use agent_client::archive::{self, ARCHIVE_BYTES_MAX, About};
+use agent_env::{OsRandom, Random as _, UnfinishedFile, bounded_file};
 use agent_raft::snapshot::{self, SnapshotFile};
 
 /// A parsed location.
@@ -51,6 +51,16 @@ fn parse(text: &str) -> Result<Address, String> {
             "invalid S3 location {text:?}: expected s3://BUCKET/KEY"
         )),
     }
+}
+
+/// Whether a file is a server's own snapshot. Takes nothing out of a pipe.
+fn is_of_server(path: &Path) -> bool {
+    let mut magic = [0; snapshot::MAGIC.len()];
+    path.is_file()
+        && fs::File::open(path)
+            .and_then(|mut file| file.read_exact(&mut magic))
+            .is_ok()
+        && magic == snapshot::MAGIC
 }
 
 /// The state in a server's own snapshot, as `snapshot save` would write it.
@@ -98,19 +108,18 @@ impl Location {
 
     /// As [`Location::read`], but also takes a file from a server's data directory.
     pub(super) async fn read_any(&self) -> Result<Bytes, String> {
-        match (self, self.read().await?) {
-            (Location::File(path), bytes) if bytes.starts_with(&snapshot::MAGIC) => {
-                drop(bytes);
+        match self {
+            Location::File(path) if is_of_server(path) => {
                 archive_of(path).map_err(|error| error.to_string())
             }
-            (_, bytes) => Ok(bytes),
+            _ => self.read().await,
         }
     }
 
     /// Reads the whole snapshot.
     pub(super) async fn read(&self) -> Result<Bytes, String> {
         match self {
-            Location::File(path) => fs::read(path)
+            Location::File(path) => bounded_file::read_up_to(path, ARCHIVE_BYTES_MAX as u64)
                 .map(Bytes::from)
                 .map_err(|error| error.to_string()),
             Location::Object { s3, key } => s3.get(key).await,

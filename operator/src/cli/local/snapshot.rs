@@ -40,7 +40,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let about = check(&answer.body)?;
     write(&args.file, &answer.body)
         .with_context(|| format!("cannot write {}", args.file.display()))?;
-    let found = std::fs::read(&args.file)
+    let found = read_file(&args.file)
         .with_context(|| format!("cannot read {} back", args.file.display()))?;
     if found != answer.body {
         return Err(anyhow!(
@@ -99,7 +99,7 @@ pub(super) fn check_restore_file(cluster: &ConsulCluster) -> Result<()> {
         return Ok(());
     };
     let name = || format!("spec.restoreFrom: {}", file.display());
-    let bytes = std::fs::read(file).with_context(name)?;
+    let bytes = read_file(file).with_context(name)?;
     check(&bytes.into()).with_context(name)?;
     Ok(())
 }
@@ -119,7 +119,7 @@ pub(super) async fn restore_initial(
         note(local, JobPhase::Completed, text)?;
         return Ok(Some(format!("spec.restoreFrom: {text}")));
     }
-    let bytes = bytes::Bytes::from(std::fs::read(&file)?);
+    let bytes = bytes::Bytes::from(read_file(&file)?);
     let about = check(&bytes)?;
     let client = leader(local, observed)?;
     note(local, JobPhase::Running, "started; the result is unknown")?;
@@ -160,4 +160,8 @@ fn note(local: &mut Local, phase: JobPhase, message: &str) -> Result<()> {
         message: Some(message.to_owned()),
     });
     Ok(local.save_status(status)?)
+}
+
+fn read_file(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
+    agent_env::bounded_file::read_up_to(path, archive::ARCHIVE_BYTES_MAX as u64)
 }
