@@ -43,6 +43,7 @@ mod maint;
 mod members;
 mod migrate;
 mod monitor;
+mod omissions;
 mod operator;
 mod peering;
 mod reload;

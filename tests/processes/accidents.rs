@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 use tests::{Cluster, Output, SERVERS, eventually, run};
 
+mod omissions;
 mod protections;
 
 const ROOT: &str = "11111111-1111-4111-8111-111111111111";

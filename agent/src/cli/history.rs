@@ -1,6 +1,7 @@
 //! `agent kv history`, `agent kv undo`, and the same for config entries.
 
 pub(super) mod difference;
+mod purge;
 mod undo;
 
 use clap::{Args, Parser};
@@ -8,6 +9,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::api::ApiFlags;
+use super::omissions::Omissions;
 use super::status::Format;
 use super::{CommandResult, Failure, Io, escape, flags};
 use agent_client::{Client, escape_path, query};
@@ -46,6 +48,9 @@ trait Selection: Args {
     /// The command that it belongs to, which is also its table.
     const TABLE: &'static str;
 
+    /// How to get rows back without the history.
+    const REMEDY: &'static str;
+
     /// The name, and whether it is a prefix.
     fn name(&self) -> Result<(String, bool), Failure>;
 
@@ -62,6 +67,8 @@ trait Selection: Args {
 
 impl Selection for Keys {
     const TABLE: &'static str = "kv";
+    const REMEDY: &'static str =
+        "For keys that the history lacks: agent snapshot restore -prefix=PREFIX FILE";
 
     fn name(&self) -> Result<(String, bool), Failure> {
         match (super::kv::one_key(&self.key)?, flags::on(self.recurse)) {
@@ -73,6 +80,7 @@ impl Selection for Keys {
 
 impl Selection for Entries {
     const TABLE: &'static str = "config";
+    const REMEDY: &'static str = "For entries that the history lacks: agent snapshot decode FILE";
 
     fn name(&self) -> Result<(String, bool), Failure> {
         match (self.kind.as_str(), self.name.as_str()) {
@@ -88,6 +96,15 @@ impl Selection for Entries {
 }
 
 impl Target {
+    /// What to try if it has no history.
+    fn recurse_hint(&self) -> &'static str {
+        if self.is_prefix || self.table != Keys::TABLE {
+            ""
+        } else {
+            " For a prefix, add -recurse."
+        }
+    }
+
     fn path(&self, endpoint: &str, params: &[(&str, String)]) -> String {
         let params = params
             .iter()
@@ -161,16 +178,15 @@ async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> CommandResult {
         .in_datacenter(flags.datacenter.as_deref());
     let path = target.path("history", &[]);
     if flags::on(flags.purge) {
-        let purged = client.delete_json::<bool>(&path).await;
-        purged.map_err(Failure::because("Error purging the history"))?;
-        writeln!(io.out, "Purged the history of {:?}", target.name)?;
-        return Ok(0);
+        return purge::run(&client, &target, io).await;
     }
     let failed = "Error reading the history";
-    let mut edits: Vec<serde_json::Value> = client
-        .get_json(&path)
+    let mut omissions = Omissions::default();
+    let mut edits: Vec<serde_json::Value> = omissions
+        .read_list(&client, &path)
         .await
         .map_err(Failure::because(failed))?;
+    omissions.warn(io);
     edits.truncate(flags.n);
     let edits = serde_json::Value::from(edits);
     if matches!(flags.format, Format::Json) {
@@ -179,11 +195,7 @@ async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     let edits = Vec::<Edit>::deserialize(edits).map_err(Failure::because(failed))?;
     if edits.is_empty() {
-        let hint = if target.is_prefix || S::TABLE != "kv" {
-            ""
-        } else {
-            " For a prefix, add -recurse."
-        };
+        let hint = target.recurse_hint();
         writeln!(
             io.out,
             "The history has no change of \"{}\".{hint}",

@@ -87,7 +87,7 @@ pub use query::{Answer, Mergeable, PreparedSearch, Query, ServiceGroup};
 pub use restore::{INDEX_MAX, RESTORE_PART_BYTES, RestoreCommand};
 pub use revisions::{
     Difference, Edit, RevisedTable, RevisionAnswer, RevisionCommand, RevisionQuery,
-    RevisionSettings, RowVersion, Scope, Undo, UndoPlan, UndoTarget,
+    RevisionSettings, RowVersion, Scope, Undo, UndoPlan, UndoProposal, UndoTarget,
 };
 pub use session::{Behavior, ServiceCheck, Session, SessionTable};
 pub use size::StatePart;

@@ -1,12 +1,14 @@
-//! Shows changes of keys and config entries, asks for them, and writes them one by one.
+//! Shows changes of keys and config entries, asks for them, and writes them with check-and-set.
 
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, IsTerminal as _};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt as _;
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use similar::{ChangeTag, TextDiff};
 
 use crate::cli::{Failure, Io, escape};
@@ -15,15 +17,6 @@ use agent_state::KvEntry;
 
 /// Exit code if the user has not confirmed a change.
 pub(in crate::cli) const UNCONFIRMED: u8 = 2;
-
-/// Exit code if some rows may not be back.
-pub(in crate::cli) const INCOMPLETE: u8 = 3;
-
-/// Why a row with a session stays.
-pub(in crate::cli) const LOCKED: &str = "a session holds them";
-
-/// Most names in a list of rows that stay.
-const NAMES_MAX: usize = 20;
 
 /// Most rows that are printed, most lines of each, and most characters of a line.
 const ROWS_MAX: usize = 100;
@@ -35,6 +28,13 @@ const DIFF_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// Writes that are sent at once.
 const WRITES_MAX: usize = 16;
+
+/// Most keys in a transaction, and the largest key with its value. Together they stay below `txn_max_req_len`.
+const BATCH_KEYS_MAX: usize = 128;
+const BATCHED_KEY_BYTES_MAX: usize = 2048;
+
+/// Number of keys between two reports of progress.
+const PROGRESS_KEYS: usize = 10_000;
 
 /// Two versions of a row. `None` stands for its absence.
 #[derive(PartialEq, Deserialize)]
@@ -86,6 +86,18 @@ impl Difference {
                 .and_then(Value::as_u64)
                 .unwrap_or(0),
         }
+    }
+
+    /// Its operation in a transaction, if it is of a small key.
+    fn operation(&self) -> Option<Value> {
+        let (verb, value, flags) = match (&self.before, &self.after) {
+            (_, Some(Version::Key(entry))) => ("cas", entry.value(), entry.meta().flags),
+            (Some(Version::Key(_)), None) => ("delete-cas", &[][..], 0),
+            _ => return None,
+        };
+        (self.name.len() + value.len() <= BATCHED_KEY_BYTES_MAX).then(|| {
+            json!({"KV": {"Verb": verb, "Key": self.name, "Value": STANDARD.encode(value), "Flags": flags, "Index": self.cas()}})
+        })
     }
 
     /// False if the row is no longer the version `before`.
@@ -144,11 +156,11 @@ pub(in crate::cli) fn print(differences: &[Difference], count: usize) -> String 
         let mut lines = diff
             .iter_all_changes()
             .filter(|line| line.tag() != ChangeTag::Equal);
-        for line in lines.by_ref().take(LINES_MAX) {
-            let mut letters = line.value().trim_end_matches(['\r', '\n']).chars();
-            let text: String = letters.by_ref().take(LINE_CHARS_MAX).collect();
-            let rest = letters.next().map_or("", |_| "...");
-            let _ = writeln!(out, "    {} {}{rest}", line.tag(), escape::line(&text));
+        let shown: Vec<_> = lines.by_ref().take(LINES_MAX).collect();
+        for line in &shown {
+            let others = shown.iter().filter(|other| other.tag() != line.tag());
+            let text = excerpt(line.value(), others.map(|other| other.value()));
+            let _ = writeln!(out, "    {} {}", line.tag(), escape::line(&text));
         }
         if let more @ 1.. = lines.count() {
             let _ = writeln!(out, "    and {more} more lines");
@@ -160,6 +172,28 @@ pub(in crate::cli) fn print(differences: &[Difference], count: usize) -> String 
     out
 }
 
+/// A line, or of a long one the part in which it begins to differ from the most similar of `others`.
+fn excerpt<'a>(line: &str, others: impl Iterator<Item = &'a str>) -> String {
+    let line = line.trim_end_matches(['\r', '\n']);
+    let common = others.map(|other| {
+        line.chars()
+            .zip(other.chars())
+            .take_while(|(a, b)| a == b)
+            .count()
+    });
+    let is_long = line.chars().nth(LINE_CHARS_MAX).is_some();
+    let start = common
+        .max()
+        .filter(|_| is_long)
+        .unwrap_or(0)
+        .saturating_sub(LINE_CHARS_MAX / 4);
+    let mut letters = line.chars().skip(start);
+    let text: String = letters.by_ref().take(LINE_CHARS_MAX).collect();
+    let [head, tail] =
+        [start > 0, letters.next().is_some()].map(|is_cut| if is_cut { "..." } else { "" });
+    format!("{head}{text}{tail}")
+}
+
 /// Asks in a terminal. Elsewhere it says to run the command again with the flags `again`.
 pub(in crate::cli) fn confirm(again: &str, io: &mut Io<'_>) -> Result<bool, Failure> {
     if !std::io::stdin().is_terminal() {
@@ -169,7 +203,7 @@ pub(in crate::cli) fn confirm(again: &str, io: &mut Io<'_>) -> Result<bool, Fail
         )?;
         return Ok(false);
     }
-    write!(io.out, "Write this? [y/N] ")?;
+    write!(io.out, "Restore? [y/N] ")?;
     io.out.flush()?;
     let mut answer = String::new();
     BufReader::new(&mut *io.input).read_line(&mut answer)?;
@@ -180,21 +214,31 @@ pub(in crate::cli) fn confirm(again: &str, io: &mut Io<'_>) -> Result<bool, Fail
 /// again while others succeed.
 pub(in crate::cli) async fn write(
     client: &Client,
-    mut left: Vec<Difference>,
+    differences: Vec<Difference>,
+    io: &mut Io<'_>,
 ) -> Result<(), Failure> {
-    let count = left.len();
+    let count = differences.len();
+    let mut left: Vec<_> = differences.iter().collect();
     loop {
-        let attempted = left.len();
-        let writes =
-            futures::stream::iter(left).map(|one| async move { (one.write(client).await, one) });
-        let mut failed: Vec<_> = writes.buffer_unordered(WRITES_MAX).collect().await;
-        failed.retain(|(result, _)| !matches!(result, Ok(true)));
+        let (attempted, mut failed, mut sent) = (left.len(), Vec::new(), 0);
+        for part in left.chunks(PROGRESS_KEYS) {
+            for batch in part.chunks(BATCH_KEYS_MAX) {
+                failed.extend(write_batch(client, batch).await);
+            }
+            sent += part.len();
+            if sent < attempted {
+                io.warn(format!("Wrote {} of {attempted}", sent - failed.len()));
+            }
+        }
         let Some((result, first)) = failed.first() else {
             return Ok(());
         };
         if failed.len() == attempted {
             let why = result.as_ref().map_or_else(Error::to_string, |_| {
-                "somebody has written it meanwhile".to_owned()
+                match first.before {
+                    Some(Version::Entry(_)) => "somebody has written it meanwhile, or this is not the primary datacenter, which -datacenter must name",
+                    _ => "somebody has written it meanwhile",
+                }.to_owned()
             });
             return Err(Failure::Message(format!(
                 "{} of {count} were not written, such as {}: {why}. Run the command again to see what is left",
@@ -206,21 +250,23 @@ pub(in crate::cli) async fn write(
     }
 }
 
-/// Lists the rows that stay as they are, if there are any.
-pub(in crate::cli) fn print_staying(names: &[String], why: &str) -> String {
-    if names.is_empty() {
-        return String::new();
+/// Writes in one transaction, or else one by one. Returns the failures.
+async fn write_batch<'a>(
+    client: &Client,
+    batch: &[&'a Difference],
+) -> Vec<(Result<bool, Error>, &'a Difference)> {
+    let operations: Option<Value> = batch.iter().map(|one| one.operation()).collect();
+    if let Some(operations) = operations
+        && let Ok(response) = client.put("/v1/txn", operations.to_string()).await
+        && response.status.is_success()
+    {
+        return Vec::new();
     }
-    let more = if names.len() > NAMES_MAX {
-        " and more"
-    } else {
-        ""
-    };
-    let names = names[..names.len().min(NAMES_MAX)].join(", ");
-    format!(
-        "These stay, because {why}: {}{more}\n",
-        escape::line(&names)
-    )
+    let writes =
+        futures::stream::iter(batch).map(|one| async move { (one.write(client).await, *one) });
+    let mut results: Vec<_> = writes.buffer_unordered(WRITES_MAX).collect().await;
+    results.retain(|(result, _)| !matches!(result, Ok(true)));
+    results
 }
 
 /// The refusal after a write that the preview has not shown.

@@ -9,13 +9,11 @@ use serde::Deserialize;
 use super::Selection;
 use super::difference::{self, Difference};
 use crate::cli::api::ApiFlags;
+use crate::cli::omissions::Omissions;
 use crate::cli::{CommandResult, Failure, Io, escape, flags};
 
 /// Longest time for a request. An undo of many keys is one command.
 const TIME_MAX: Duration = Duration::from_secs(60);
-
-/// What to do if some rows may not be back.
-const REMEDY: &str = "For keys that the history lacks: agent snapshot restore -prefix=PREFIX FILE";
 
 /// Takes keys or config entries back to an index or a time; without one, to before their last change. Shows the
 /// difference and asks first. Refuses if one of them was written meanwhile. The exit code is 2 if nothing was written
@@ -53,6 +51,8 @@ struct Plan {
     differences: Vec<Difference>,
     unknown: Vec<String>,
     locked: Vec<String>,
+    #[serde(default, rename = "ResultsFilteredByACLs")]
+    is_filtered: bool,
 }
 
 pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> CommandResult {
@@ -68,14 +68,12 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
     let client = client.in_datacenter(flags.datacenter.as_deref());
     let plan = client.get_json(&target.path("undo", &to)).await;
     let plan: Plan = plan.map_err(Failure::because("Error reading the history"))?;
-    let hint = match target.is_prefix || S::TABLE != "kv" {
-        true => "",
-        false => " For a prefix, add -recurse.",
-    };
+    let hint = target.recurse_hint();
     if to.is_empty() && plan.index == plan.read_at {
         let name = escape::line(&target.name);
         return Err(Failure::Message(format!(
-            "The history has no change of \"{name}\", or no longer.{hint} {REMEDY}"
+            "The history has no change of \"{name}\", or no longer.{hint} {}",
+            S::REMEDY
         )));
     }
     writeln!(io.out, "Back to index {}:", plan.index)?;
@@ -84,34 +82,29 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
         "{}",
         difference::print(&plan.differences, plan.count)
     )?;
-    for (names, why) in [
-        (&plan.unknown, "the history lacks their earlier value"),
-        (&plan.locked, difference::LOCKED),
-    ] {
-        write!(io.out, "{}", difference::print_staying(names, why))?;
+    let mut omissions = Omissions::default();
+    omissions.add_names(
+        "These are left out, because the history lacks their earlier value",
+        &plan.unknown,
+    );
+    omissions.add_locks(&plan.locked);
+    if plan.is_filtered {
+        omissions.add_hidden();
     }
     // A single row that changes is proven.
     let has_gap = plan.index < plan.complete_since && (target.is_prefix || plan.count == 0);
     if has_gap {
-        writeln!(
-            io.out,
-            "The history lacks changes up to index {}: it was off or full, or they have expired. More may have been deleted than is listed.",
+        omissions.add(format!(
+            "The history lacks changes up to index {}: it was off, full or purged, or they have expired. More may have been deleted than is listed.",
             plan.complete_since
-        )?;
+        ));
     }
-    let is_complete = !has_gap && plan.unknown.is_empty() && plan.locked.is_empty();
-    let finish = |io: &mut Io<'_>, success: String| -> CommandResult {
-        if is_complete {
-            writeln!(io.out, "{success}")?;
-            return Ok(0);
-        }
-        writeln!(
-            io.out,
-            "Wrote {} changes, which may not be all. {REMEDY}",
-            plan.count
-        )?;
-        Ok(difference::INCOMPLETE)
-    };
+    if has_gap || !plan.unknown.is_empty() {
+        omissions.add(S::REMEDY);
+    }
+    write!(io.out, "{omissions}")?;
+    let partial = format!("Wrote {} changes, which may not be all.", plan.count);
+    let finish = |io: &mut Io<'_>, success: String| omissions.finish(&success, &partial, io);
     if plan.count == 0 {
         return finish(io, format!("Nothing to undo.{hint}"));
     }
@@ -144,7 +137,7 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
         {
             return Err(difference::written_meanwhile());
         }
-        difference::write(&client, plan.differences).await?;
+        difference::write(&client, plan.differences, io).await?;
     }
     finish(
         io,

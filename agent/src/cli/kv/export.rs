@@ -8,7 +8,9 @@ use serde_json::ser::PrettyFormatter;
 
 use super::one_key;
 use crate::cli::api::{ApiFlags, ServerFlags};
+use crate::cli::omissions::Omissions;
 use crate::cli::{CommandResult, Failure, Io, flags};
+use agent_client::{KvPair, escape_path, query};
 
 /// Exports all keys with a prefix as JSON, which `kv import` reads.
 #[derive(Parser)]
@@ -34,8 +36,14 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let flags: Flags = flags::parse("kv export", args)?;
     let prefix = one_key(&flags.prefix)?;
     let client = flags.api.client(io)?;
-    let pairs = client.kv_list(prefix, &flags.server.params()).await;
+    let params = [("recurse", None)].into_iter().chain(flags.server.params());
+    let path = format!("/v1/kv/{}{}", escape_path(prefix), query(params));
+    let mut omissions = Omissions::default();
+    let pairs = omissions.read_list::<KvPair>(&client, &path).await;
     let pairs = pairs.map_err(Failure::because("Error querying Consul agent"))?;
+    let held = pairs.iter().filter(|pair| pair.session.is_some());
+    omissions.add_copied_locks(held.map(|pair| &pair.key));
+    omissions.warn(io);
     let entries: Vec<Entry> = pairs
         .into_iter()
         .map(|pair| Entry {

@@ -4,6 +4,7 @@ use clap::Parser;
 use serde::Deserialize;
 
 use crate::cli::api::{ApiFlags, ServerFlags};
+use crate::cli::omissions::Omissions;
 use crate::cli::{CommandResult, Failure, Io, escape, flags};
 use agent_client::KvPut;
 use agent_env::text_file;
@@ -34,6 +35,9 @@ struct Entry {
     /// Base64. The API has `null` for an empty value.
     #[serde(alias = "Value", default)]
     value: Option<String>,
+    /// Only the API has it.
+    #[serde(rename = "Session", default)]
+    session: Option<String>,
 }
 
 /// Runs the command.
@@ -55,6 +59,12 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         };
         Failure::Message(format!("Cannot unmarshal data: {error}{hint}"))
     })?;
+    let held = entries
+        .iter()
+        .filter(|entry| entry.session.as_ref().is_some_and(|id| !id.is_empty()));
+    let mut omissions = Omissions::default();
+    omissions.add_copied_locks(held.map(|entry| &entry.key));
+    omissions.warn(io);
     let mut pairs = Vec::with_capacity(entries.len());
     for entry in entries {
         let failed = format!("Error base 64 decoding value for key {}", entry.key);

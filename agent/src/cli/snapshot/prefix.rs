@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cli::history::difference::{self, Difference, Version};
+use crate::cli::omissions::Omissions;
 use crate::cli::{CommandResult, Failure, Io};
 use agent_client::Client;
 use agent_client::archive::ARCHIVE_BYTES_MAX;
@@ -17,26 +18,14 @@ pub(super) async fn restore(
     io: &mut Io<'_>,
 ) -> CommandResult {
     let client = &client.with_answer_bytes_max(ARCHIVE_BYTES_MAX);
-    let (differences, locked) = compare(client, saved, prefix).await?;
+    let (differences, omissions) = compare(client, saved, prefix).await?;
     let count = differences.len();
     write!(io.out, "{}", difference::print(&differences, count))?;
-    write!(
-        io.out,
-        "{}",
-        difference::print_staying(&locked, difference::LOCKED)
-    )?;
-    let code = if locked.is_empty() {
-        0
-    } else {
-        difference::INCOMPLETE
-    };
+    write!(io.out, "{omissions}")?;
+    let partial = format!("Restored {count} keys from the snapshot, which may not be all.");
     if count == 0 {
-        writeln!(
-            io.out,
-            "No {}key with the prefix {prefix:?} differs from the snapshot.",
-            if locked.is_empty() { "" } else { "other " }
-        )?;
-        return Ok(code);
+        let same = format!("No key with the prefix {prefix:?} differs from the snapshot.");
+        return omissions.finish(&same, &partial, io);
     }
     if !is_confirmed {
         if !difference::confirm("-yes", io)? {
@@ -54,10 +43,13 @@ pub(super) async fn restore(
     let shrinks = sum(|one| &one.after) < sum(|one| &one.before);
     let (first, deletes) =
         (differences.into_iter()).partition(|one| shrinks || one.after.is_some());
-    difference::write(client, first).await?;
-    difference::write(client, deletes).await?;
-    writeln!(io.out, "Restored {count} keys from the snapshot")?;
-    Ok(code)
+    difference::write(client, first, io).await?;
+    difference::write(client, deletes, io).await?;
+    omissions.finish(
+        &format!("Restored {count} keys from the snapshot"),
+        &partial,
+        io,
+    )
 }
 
 fn size(version: &Version) -> usize {
@@ -67,42 +59,45 @@ fn size(version: &Version) -> usize {
     }
 }
 
-/// The differences from the current keys to the saved ones, and the keys that differ but are locked.
+/// The differences from the current keys to the saved ones, and what they leave out.
 async fn compare(
     client: &Client,
     saved: &Store,
     prefix: &str,
-) -> Result<(Vec<Difference>, Vec<String>), Failure> {
+) -> Result<(Vec<Difference>, Omissions), Failure> {
     let failed = "Error reading the current keys";
     let path = format!(
         "/v1/kv/{}?recurse&consistent",
         agent_client::escape_path(prefix)
     );
-    let response = client.get(&path).await.map_err(Failure::because(failed))?;
-    let current: Vec<KvEntry> = match response.status == hyper::StatusCode::NOT_FOUND {
-        true => Vec::new(),
-        false => {
-            let body = response.success().map_err(Failure::because(failed))?.body;
-            serde_json::from_slice(&body).map_err(Failure::because(failed))?
-        }
-    };
+    let mut omissions = Omissions::default();
+    let current = omissions
+        .read_list::<KvEntry>(client, &path)
+        .await
+        .map_err(Failure::because(failed))?;
     let mut pairs: BTreeMap<String, [Option<KvEntry>; 2]> = BTreeMap::new();
-    let saved = saved
+    let earlier = saved
         .kv_entries()
         .filter(|entry| entry.key().starts_with(prefix));
     for (side, entry) in current
         .into_iter()
         .map(|one| (0, one))
-        .chain(saved.map(|one| (1, one)))
+        .chain(earlier.map(|one| (1, one)))
     {
         let pair = pairs.entry(entry.key().to_owned()).or_default();
         pair[side] = Some(entry);
+    }
+    if pairs.is_empty() && omissions.is_empty() {
+        return Err(Failure::Message(format!(
+            "The snapshot has no key with the prefix {prefix:?}. 'agent snapshot inspect -kvdetails FILE' lists its prefixes"
+        )));
     }
     let (mut differences, mut locked) = (Vec::new(), Vec::new());
     for (name, pair) in pairs {
         match pair {
             [Some(a), Some(b)] if a.value() == b.value() && a.meta().flags == b.meta().flags => {}
             [Some(current), _] if current.meta().session.is_some() => locked.push(name),
+            [_, Some(earlier)] if saved.is_ephemeral(&earlier) => locked.push(name),
             pair => {
                 let [before, after] = pair.map(|one| one.map(Version::Key));
                 differences.push(Difference {
@@ -113,5 +108,6 @@ async fn compare(
             }
         }
     }
-    Ok((differences, locked))
+    omissions.add_locks(&locked);
+    Ok((differences, omissions))
 }

@@ -150,6 +150,7 @@ async fn query<A: Api>(
             "Differences": show(&plan.differences),
             "Unknown": plan.unknown,
             "Locked": plan.locked,
+            "ResultsFilteredByACLs": headers.is_filtered(),
         }),
     };
     Ok(headers.add_to(server.json(params, &body)))

@@ -17,7 +17,7 @@ use crate::node::{
 };
 use crate::rpc::{Answer, Request, Response};
 use agent_raft as raft;
-use agent_state::{Command, ConfigEntryCommand, Outcome, Query, Stamped};
+use agent_state::{Command, ConfigEntryCommand, Outcome, Query, Stamped, Undo, UndoProposal};
 
 /// Longest time for which a write to a new leader waits for the initial management token.
 const INITIAL_TOKEN_TIME_MAX: Duration = Duration::from_secs(2);
@@ -118,6 +118,12 @@ impl Server {
                 return Ok(refusal);
             }
         }
+        if let Some(undo) = Stamped::undo(&command)
+            && let Some(outcome) =
+                Box::pin(self.undo_around_ephemeral_keys(caller, undo, deadline)).await?
+        {
+            return Ok(outcome);
+        }
         let proposed = if self.quota.note(&self.shared.load(), &command) {
             // Boxed, to keep the future of a write below the quota small.
             Box::pin(async move {
@@ -141,6 +147,36 @@ impl Server {
             Ok(result) => Ok(result?),
             Err(_) => Err(Error::Unknown),
         }
+    }
+
+    /// Carries out an undo that has ephemeral keys, without them. `None` if it has none.
+    async fn undo_around_ephemeral_keys(
+        &self,
+        caller: &Caller,
+        undo: Box<Undo>,
+        deadline: Instant,
+    ) -> Result<Option<Outcome>, Error> {
+        self.up_to_date(deadline).await?;
+        let store = self.shared.load();
+        let proposal = self.threads.pooled(async move {
+            agent_env::move_to_pool().await;
+            store.undo_proposal(&undo)
+        });
+        let command = match proposal.await {
+            UndoProposal::Command => return Ok(None),
+            UndoProposal::Outdated => return Ok(Some(Outcome::Bool(false))),
+            UndoProposal::TooLarge(key) => {
+                return Err(Error::Refused(format!(
+                    "this undo is too large to leave out keys of sessions, such as {key:?}: undo its subfolders one by one, each with -index"
+                )));
+            }
+            UndoProposal::Txn(ops) => Command::Txn(ops),
+        };
+        let unix_ms = self.clock.unix_ms();
+        let command = self.attribute(caller, Stamped { unix_ms, command }.encode())?;
+        let proposed = tokio::time::timeout_at(deadline, self.consensus.propose(command)).await;
+        let outcome = proposed.map_err(|_| Error::Unknown)??;
+        Ok(Some(Outcome::Bool(matches!(outcome, Outcome::Txn(_)))))
     }
 
     /// Adds the writer to a command, if the history is on.

@@ -16,7 +16,7 @@ use super::history::HistoryEntry;
 use super::lock_delay::DelayedKey;
 use super::prepared::PreparedQueryCommand;
 use super::restore::RestoreCommand;
-use super::revisions::RevisionCommand;
+use super::revisions::{RevisionCommand, Undo};
 use super::session::Session;
 use super::txn::{TxnError, TxnOp, TxnResult};
 use super::virtual_ips::VirtualIpCommand;
@@ -36,10 +36,13 @@ const LAST_WITH_VALUE: u32 = 3;
 /// The position of [`Command::CheckedEntry`] among the commands.
 const CHECKED_ENTRY: u32 = 16;
 
+/// Position of [`Command::Revisions`].
+const REVISIONS: u32 = 22;
+
 /// The position of [`Command::Attributed`], and those of the commands that it is put around: `Kv`, `Txn`,
 /// `CheckedEntry` and `Revisions`.
 const ATTRIBUTED: u32 = 23;
-const ATTRIBUTABLE: [u32; 4] = [KV, 10, CHECKED_ENTRY, 22];
+const ATTRIBUTABLE: [u32; 4] = [KV, 10, CHECKED_ENTRY, REVISIONS];
 
 /// Largest difference in milliseconds between the clocks of proposer and leader that the history accepts.
 const CLOCK_SKEW_MS_MAX: u64 = 1000;
@@ -139,6 +142,17 @@ impl Stamped {
             *empty = bytes.slice_ref(value);
         }
         Ok(stamped)
+    }
+
+    /// The undo in the bytes of [`Stamped::encode`]. Commands of other tables are not deserialised.
+    pub fn undo(bytes: &[u8]) -> Option<Box<Undo>> {
+        let (_, REVISIONS, rest) = split_head(bytes)? else {
+            return None;
+        };
+        match postcard::from_bytes(rest).ok()? {
+            RevisionCommand::Undo(undo) => Some(Box::new(undo)),
+            _ => None,
+        }
     }
 
     /// The change of a [`Command::CheckedEntry`] in the bytes of [`Stamped::encode`]. Other commands are not deserialised, and

@@ -277,6 +277,15 @@ impl KvTable {
             .map(|(_, index)| *index)
     }
 
+    /// The absent keys with a prefix whose tombstones are newer than an index.
+    pub(super) fn deleted_after(&self, prefix: &str, index: u64) -> impl Iterator<Item = &str> {
+        self.deletion_indexes
+            .range::<_, str>((Bound::Included(prefix), Bound::Unbounded))
+            .take_while(move |(key, _)| key.starts_with(prefix))
+            .filter(move |(_, deleted)| **deleted > index)
+            .map(|(key, _)| &**key)
+    }
+
     /// Number of tombstones.
     pub(super) fn tombstones(&self) -> usize {
         self.deletion_indexes.len()

@@ -17,7 +17,7 @@ mod read;
 mod undo;
 
 pub use read::{Difference, Edit, RevisionAnswer, RevisionQuery};
-pub use undo::{Undo, UndoPlan, UndoTarget};
+pub use undo::{Undo, UndoPlan, UndoProposal, UndoTarget};
 
 /// Revisions of one name that stay when the list is full, so that a busy key does not push out the others.
 ///

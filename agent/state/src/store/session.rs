@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{Change, Indexes};
+use super::{Change, Indexes, KvEntry, Store};
 
 /// A session, as `/v1/session` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,7 +115,24 @@ impl SessionTable {
     }
 }
 
+impl Store {
+    /// Whether this version of a key may have been meant to end with its session. Written back, it would never end.
+    pub fn is_ephemeral(&self, entry: &KvEntry) -> bool {
+        self.tables.sessions.is_ephemeral(entry)
+    }
+}
+
 impl Sessions {
+    pub(super) fn is_ephemeral(&self, entry: &KvEntry) -> bool {
+        // The behavior of a session that has ended is unknown.
+        let deletes = |id: Uuid| {
+            self.rows
+                .get(&id)
+                .is_none_or(|session| session.behavior == Behavior::Delete)
+        };
+        entry.meta().session.is_some_and(deletes)
+    }
+
     pub(super) fn restore(rows: Vec<Arc<Session>>, index: u64, ended: u64) -> Self {
         let mut sessions = Sessions {
             index,

@@ -1,21 +1,24 @@
 //! Takes rows back to an index. A row changes only if the history proves what it was.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::read::ANSWER_BYTES_MAX;
-use super::{Difference, RevisedTable, RowVersion, Scope};
+use super::{Difference, RevisedTable, Revision, RowVersion, Scope};
 use crate::store::command::{KvCommand, KvOp, KvWrite, Outcome};
-use crate::store::{Change, Tables};
+use crate::store::{Change, Store, Tables, TxnOp};
 
 /// Most keys in each list of a preview. Config entries are all listed, because clients write them back themselves.
 const LISTED_MAX: usize = 1000;
 
+/// Largest transaction that stands for an undo, in bytes: the maximum of `txn_max_req_len`.
+const TXN_BYTES_MAX: usize = 16 << 20;
+
 /// The state to go back to. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UndoTarget {
-    /// That before the last change in the scope.
+    /// That before the last change in the scope. Deletes of single keys that have emptied a prefix count as one change.
     Previous,
     /// That after this index.
     Index(u64),
@@ -38,7 +41,7 @@ pub struct UndoPlan {
     pub differences: Vec<Difference>,
     /// Rows that stay, because their earlier version is not in the history.
     pub unknown: Vec<String>,
-    /// Keys that stay, because a session holds them.
+    /// Keys that stay, because a session holds them, or their earlier version [is ephemeral](Store::is_ephemeral).
     pub locked: Vec<String>,
 }
 
@@ -55,10 +58,54 @@ pub struct Undo {
     pub count: usize,
 }
 
+/// What the leader proposes for an [`Undo`].
+///
+/// That command also writes ephemeral keys back, and must go on doing so: servers of 0.4.0 apply it, too.
+#[derive(Debug, PartialEq, Eq)]
+pub enum UndoProposal {
+    /// The command itself: no key is ephemeral.
+    Command,
+    /// A transaction with the other keys.
+    Txn(Vec<TxnOp>),
+    /// Nothing, because the plan is another one by now.
+    Outdated,
+    /// Nothing, because the transaction would be too large. With an ephemeral key.
+    TooLarge(String),
+}
+
+impl Store {
+    /// Decides how to carry out an undo.
+    pub fn undo_proposal(&self, undo: &Undo) -> UndoProposal {
+        let mut plan = self.tables.undo_plan(&undo.scope, undo.index);
+        let Some(ephemeral) = self.tables.take_ephemeral(&mut plan).pop() else {
+            return UndoProposal::Command;
+        };
+        if !self.tables.is_current(undo, &plan) {
+            return UndoProposal::Outdated;
+        }
+        let ops = plan.differences.into_iter().map(|one| {
+            let index = one.before.as_ref().map_or(0, RowVersion::modify_index);
+            let op = match earlier_value(one.after) {
+                Some(write) => KvOp::Cas { write, index },
+                None => KvOp::DeleteCas { index },
+            };
+            TxnOp::Kv(KvCommand { key: one.name, op })
+        });
+        let ops: Vec<_> = ops.collect();
+        if ops.iter().map(TxnOp::payload_len).sum::<usize>() > TXN_BYTES_MAX {
+            return UndoProposal::TooLarge(ephemeral);
+        }
+        UndoProposal::Txn(ops)
+    }
+}
+
 impl Tables {
     pub(super) fn preview(&self, scope: &Scope, to: UndoTarget) -> UndoPlan {
         let mut plan = self.undo_plan(scope, self.target_index(scope, to));
+        self.add_unrecorded_deletes(scope, &mut plan);
         if scope.table == RevisedTable::Keys {
+            let ephemeral = self.take_ephemeral(&mut plan);
+            plan.locked.extend(ephemeral);
             let mut bytes = 0;
             let fit = plan.differences.iter().take_while(|one| {
                 bytes += one.bytes();
@@ -74,28 +121,78 @@ impl Tables {
 
     pub(super) fn undo(&mut self, change: &mut Change<'_>, undo: &Undo) -> Outcome {
         let plan = self.undo_plan(&undo.scope, undo.index);
-        let is_written_since = |revision: &super::Revision| {
-            let by_name = |one: &Difference| one.name.as_str().cmp(revision.name().1);
-            revision.index > undo.read_at && plan.differences.binary_search_by(by_name).is_ok()
-        };
-        if undo.scope.table != RevisedTable::Keys
-            || plan.count != undo.count
-            || self.revisions.within(&undo.scope).any(is_written_since)
-        {
+        if !self.is_current(undo, &plan) {
             return Outcome::Bool(false);
         }
         for Difference { name, after, .. } in plan.differences {
-            let op = match after {
-                Some(RowVersion::Key(entry)) => KvOp::Set(KvWrite {
-                    value: entry.value_bytes(),
-                    flags: entry.meta().flags,
-                }),
-                _ => KvOp::Delete,
-            };
+            let op = earlier_value(after).map_or(KvOp::Delete, KvOp::Set);
             self.kv
                 .apply(change, &KvCommand { key: name, op }, |_| false);
         }
         Outcome::Bool(true)
+    }
+
+    /// Whether a plan is still the one that the sender of an undo has seen.
+    fn is_current(&self, undo: &Undo, plan: &UndoPlan) -> bool {
+        let is_written_since = |revision: &Revision| {
+            let by_name = |one: &Difference| one.name.as_str().cmp(revision.name().1);
+            revision.index > undo.read_at && plan.differences.binary_search_by(by_name).is_ok()
+        };
+        undo.scope.table == RevisedTable::Keys
+            && plan.count == undo.count
+            && !self.revisions.within(&undo.scope).any(is_written_since)
+    }
+
+    /// Removes the keys whose earlier version is ephemeral from a plan, and returns their names.
+    fn take_ephemeral(&self, plan: &mut UndoPlan) -> Vec<String> {
+        let taken = plan.differences.extract_if(.., |one| matches!(&one.after, Some(RowVersion::Key(key)) if self.sessions.is_ephemeral(key)));
+        let names = taken.map(|one| one.name).collect();
+        plan.count = plan.differences.len();
+        names
+    }
+
+    /// Adds the deleted rows that are excluded from the history, or were purged. Tombstones name them. Without those, the
+    /// plan can only say where rows may be missing.
+    fn add_unrecorded_deletes(&self, scope: &Scope, plan: &mut UndoPlan) {
+        let (state, index) = (&self.revisions.state, plan.index);
+        let has_tombstones = scope.table == RevisedTable::Keys && self.kv.reaped <= index;
+        if !has_tombstones {
+            plan.complete_since = plan.complete_since.max(state.purged);
+        }
+        if scope.table != RevisedTable::Keys {
+            return;
+        }
+        let newer = self.revisions.within(scope).filter(|one| one.index > index);
+        let recorded: BTreeSet<&str> = newer.map(|one| one.name().1).collect();
+        let deleted = self.kv.deleted_after(&scope.name, index);
+        let missing =
+            deleted.filter(|key| scope.contains((scope.table, key)) && !recorded.contains(key));
+        plan.unknown
+            .extend(missing.take(LISTED_MAX).map(str::to_owned));
+        if !has_tombstones {
+            let excluded = state.settings.iter().flat_map(|one| &one.excluded);
+            let overlaps = |prefix: &&String| {
+                scope.contains((scope.table, prefix)) || scope.name.starts_with(*prefix)
+            };
+            plan.unknown.extend(excluded.filter(overlaps).cloned());
+        }
+    }
+
+    /// The first revision of the last change in a scope.
+    fn last_change(&self, scope: &Scope) -> Option<&Revision> {
+        let mut earlier = self.revisions.within(scope).rev().peekable();
+        let last = earlier.next()?;
+        let is_emptied = scope.table == RevisedTable::Keys
+            && self.kv.entries.with_prefix(&scope.name).next().is_none();
+        if !is_emptied || earlier.peek().is_some_and(|one| one.index == last.index) {
+            return Some(last);
+        }
+        // No key is left, so the last revision of each is its delete.
+        let mut deleted = BTreeSet::from([last.name().1]);
+        earlier
+            .take_while(|one| deleted.insert(one.name().1))
+            .last()
+            .or(Some(last))
     }
 
     fn target_index(&self, scope: &Scope, to: UndoTarget) -> u64 {
@@ -105,7 +202,7 @@ impl Tables {
             UndoTarget::Index(index) => return index,
             UndoTarget::Time(unix_ms) if unix_ms < floor_unix_ms => return floor - 1,
             UndoTarget::Time(unix_ms) => revisions.find(|one| one.unix_ms > unix_ms),
-            UndoTarget::Previous => revisions.next_back(),
+            UndoTarget::Previous => self.last_change(scope),
         };
         first_undone.map_or(self.state_index(), |one| one.index - 1)
     }
@@ -169,6 +266,16 @@ impl Tables {
         };
         names.retain(|name| scope.contains((scope.table, name)));
         names
+    }
+}
+
+fn earlier_value(version: Option<RowVersion>) -> Option<KvWrite> {
+    match version? {
+        RowVersion::Key(entry) => Some(KvWrite {
+            value: entry.value_bytes(),
+            flags: entry.meta().flags,
+        }),
+        RowVersion::Entry(_) => None,
     }
 }
 

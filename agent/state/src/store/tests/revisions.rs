@@ -179,6 +179,40 @@ fn an_undo_is_refused_after_a_write_to_one_of_its_keys_and_leaves_locks_alone() 
 }
 
 #[test]
+fn deletes_of_single_keys_are_one_change_once_they_have_emptied_the_prefix() {
+    let mut f = with_history(1 << 20);
+    for (last, count) in [(&["a/2", "a/3"][..], 3), (&["a/"], 2), (&["a/2"], 1)] {
+        for key in ["a/1", "a/2", "a/3"] {
+            f.set(key, "x");
+        }
+        for prefix in ["a/1"].iter().chain(last) {
+            f.kv(prefix, KvOp::DeleteTree);
+        }
+        assert_eq!(f.plan("a/", UndoTarget::Previous).count, count, "{last:?}");
+    }
+}
+
+#[test]
+fn a_plan_tells_of_excluded_and_purged_keys_also_without_their_tombstones() {
+    let mut f = with_history(1 << 20);
+    for key in ["kept", "purged", "secret/a"] {
+        f.set(key, "x");
+    }
+    f.kv("", KvOp::DeleteTree);
+    f.revise(RevisionCommand::Purge(below("purged")));
+    assert_eq!(
+        f.plan("", UndoTarget::Previous).unknown,
+        ["purged", "secret/a"]
+    );
+    f.apply(Command::ReapTombstones {
+        up_to: f.store.last_index(),
+    });
+    let plan = f.plan("", UndoTarget::Previous);
+    assert_eq!(plan.unknown, ["secret/"]);
+    assert!(plan.index < plan.complete_since);
+}
+
+#[test]
 fn a_busy_key_does_not_push_out_a_deleted_folder() {
     let mut f = with_history(10_000);
     f.set("app/db/a", "1");

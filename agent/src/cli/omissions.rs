@@ -1,0 +1,109 @@
+//! What a command has left out. Success means all of it, so each omission is named.
+
+use std::fmt;
+
+use hyper::StatusCode;
+use serde::de::DeserializeOwned;
+
+use super::{CommandResult, Io, escape};
+use agent_client::{Client, Error};
+
+/// Exit code of a command that has done only a part.
+const INCOMPLETE: u8 = 3;
+
+/// Most names in one sentence.
+const NAMES_MAX: usize = 20;
+
+/// A sentence for each kind of omission.
+#[derive(Default)]
+pub(super) struct Omissions(Vec<String>);
+
+impl Omissions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn add(&mut self, sentence: impl Into<String>) {
+        self.0.push(sentence.into());
+    }
+
+    /// Adds a sentence that ends in these names, if there are any.
+    pub(super) fn add_names<'a>(
+        &mut self,
+        sentence: &str,
+        names: impl IntoIterator<Item = &'a String>,
+    ) {
+        let mut names = names.into_iter().map(String::as_str);
+        let listed: Vec<_> = names.by_ref().take(NAMES_MAX).collect();
+        if !listed.is_empty() {
+            let more = names.next().map_or("", |_| " and more");
+            self.add(format!("{sentence}: {}{more}", listed.join(", ")));
+        }
+    }
+
+    /// Adds the keys that are not written, because they belong to a session.
+    pub(super) fn add_locks(&mut self, keys: &[String]) {
+        self.add_names(
+            "These are left out, because a session held or holds them",
+            keys,
+        );
+    }
+
+    /// Adds the keys that are copied without their session.
+    pub(super) fn add_copied_locks<'a>(&mut self, keys: impl IntoIterator<Item = &'a String>) {
+        self.add_names(
+            "Sessions are not copied, so an import makes these locked keys permanent",
+            keys,
+        );
+    }
+
+    /// Adds that ACLs hide rows.
+    pub(super) fn add_hidden(&mut self) {
+        self.add("ACLs hide some rows from this token, and these are left out. Use a token with more permissions.");
+    }
+
+    /// Reads a list, and notes whether ACLs have shortened it. Agents tell that only to a request with a token.
+    pub(super) async fn read_list<T: DeserializeOwned>(
+        &mut self,
+        client: &Client,
+        path: &str,
+    ) -> Result<Vec<T>, Error> {
+        let response = client.get(path).await?;
+        if response
+            .headers
+            .contains_key("X-Consul-Results-Filtered-By-Acls")
+        {
+            self.add_hidden();
+        }
+        if response.status == StatusCode::NOT_FOUND && response.body.is_empty() {
+            return Ok(Vec::new());
+        }
+        let url = path.to_owned();
+        serde_json::from_slice(&response.success()?.body)
+            .map_err(|source| Error::Decode { url, source })
+    }
+
+    /// Prints the last line of a command that writes, and returns its exit code.
+    pub(super) fn finish(&self, complete: &str, partial: &str, io: &mut Io<'_>) -> CommandResult {
+        let (line, code) = if self.is_empty() {
+            (complete, 0)
+        } else {
+            (partial, INCOMPLETE)
+        };
+        writeln!(io.out, "{line}")?;
+        Ok(code)
+    }
+
+    /// Prints them to the error stream, for a command whose output and exit code are fixed.
+    pub(super) fn warn(&self, io: &mut Io<'_>) {
+        self.0.iter().for_each(|one| io.warn(escape::line(one)));
+    }
+}
+
+impl fmt::Display for Omissions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0
+            .iter()
+            .try_for_each(|one| writeln!(f, "{}", escape::line(one)))
+    }
+}
