@@ -1,7 +1,9 @@
 /** Takes the pictures of the documentation anew: `make screenshots`, which starts a cluster for it. */
 
+import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { api, open } from "./tests/browser.js";
 
 const folder = "../../docs/images";
@@ -101,4 +103,42 @@ test("pictures", async (context) => {
     await page.locator(content).first().waitFor();
     await page.screenshot({ path: join(folder, `${name}.png`), fullPage: true });
   }
+});
+
+test("pictures that need a history and ACLs", async (context) => {
+  const host = "127.0.0.99";
+  const server = `http://${host}:8500`;
+  const token = crypto.randomUUID();
+  const acl = `acl { enabled = true tokens { initial_management = "${token}" } } limits { state_quota = "1GiB" }`;
+  const flags = ["-dev", "-bind", host, "-client", host, "-hcl", acl];
+  const agent = spawn("../../target/debug/agent", flags, { stdio: "ignore" });
+  context.after(() => agent.kill());
+  /** @type {(method: string, path: string, body?: string, secret?: string) => Promise<Response>} */
+  const call = (method, path, body, secret = token) =>
+    fetch(`${server}/v1/${path}`, { method, body, headers: { "X-Consul-Token": secret } });
+  while (agent.exitCode === null && !(await call("GET", "history/kv/x").catch(() => undefined))?.ok) {
+    await setTimeout(200);
+  }
+  const SecretID = crypto.randomUUID();
+  await call("PUT", "acl/token", JSON.stringify({ SecretID, Description: "Deployment pipeline" }));
+  for (const key of ["settings.yaml", "banner", "prices/eur", "prices/usd"]) {
+    await call("PUT", `kv/shop/${key}`, SETTINGS);
+  }
+  await call("PUT", "kv/shop/settings.yaml", SETTINGS.replace("2s", "20s"), SecretID);
+  await call("DELETE", "kv/shop/banner");
+  await call("DELETE", "kv/shop/prices/?recurse");
+  for (let job = 0; job < 200; job += 1) {
+    await call("PUT", `kv/jobs/${job}`, SETTINGS, SecretID);
+  }
+
+  const traffic = await open(context, "dc1/traffic", { viewport, server, token });
+  await traffic.getByText("Quota", { exact: true }).waitFor();
+  await traffic.screenshot({ path: join(folder, "traffic.png") });
+  const deleted = await open(context, "dc1/kv/shop/", { viewport, server, token });
+  await deleted.getByRole("table", { name: "Deleted" }).waitFor();
+  await deleted.screenshot({ path: join(folder, "deleted.png") });
+  const key = await open(context, "dc1/kv/shop/settings.yaml/edit", { viewport, server, token });
+  await key.getByRole("row", { name: "Deployment pipeline" }).getByRole("button", { name: "Differences" }).click();
+  await key.locator("section:has(.diff)").screenshot({ path: join(folder, "history.png") });
+  await Promise.all([traffic, deleted, key].map((page) => page.close()));
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { api, assertAccessible, open } from "./browser.js";
+import { api, assertAccessible, open, variant } from "./browser.js";
 
 after(async () => {
   await api("DELETE", "/v1/config/rate-limit/global");
@@ -13,14 +13,32 @@ test("a deleted folder is listed, and comes back with the history of its keys", 
   await api("DELETE", "/v1/kv/accidents/gone/?recurse");
   const page = await open(context, "dc1/kv/accidents/");
   await page.getByRole("button", { name: "Restore" }).click();
-  await page.getByText("This takes 1 key back").waitFor();
+  await page.getByText("This restores 1 key").waitFor();
   await assertAccessible(page);
-  await page.getByRole("button", { name: "Write this" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();
+  await page.getByRole("table", { name: "Deleted" }).waitFor({ state: "detached" });
   await page.getByRole("table").getByRole("link", { name: "gone" }).click();
   await page.getByRole("table").getByRole("link", { name: "a", exact: true }).click();
-  await page.getByRole("listitem").filter({ hasText: "Changed" }).getByRole("button", { name: "Differences" }).click();
+  await page.getByRole("row").filter({ hasText: "Changed" }).getByRole("button", { name: "Differences" }).click();
   assert.deepEqual(await page.locator(".diff del, .diff ins").allTextContents(), ["1", "2"]);
   await assertAccessible(page);
+});
+
+variant("a change of a config entry is undone, and so is its creation", async (context) => {
+  const url = "/v1/config/service-defaults/accident";
+  for (const Protocol of ["http", "grpc"]) {
+    await api("PUT", "/v1/config", { Kind: "service-defaults", Name: "accident", Protocol });
+  }
+  const page = await open(context, "dc1/config/service-defaults/accident");
+  const undo = async (/** @type {string} */ name) => {
+    await page.getByRole("row", { name }).getByRole("button", { name: "Undo" }).click();
+    await page.getByRole("button", { name: "Restore" }).click();
+    await page.getByRole("dialog").waitFor({ state: "detached" });
+  };
+  await undo("Changed");
+  assert.equal((await api("GET", url)).Protocol, "http");
+  await undo("Created");
+  await page.getByRole("row", { name: "Deleted" }).waitFor();
 });
 
 test("the page of the traffic shows the addresses and the state, and removes a limit", async (context) => {

@@ -18,7 +18,7 @@ const SCROLLED_MAX = 1_000;
  * @property {string} label
  * @property {(row: Row) => Children} cell
  * @property {(row: Row) => string | number} [sort] What the column is sorted by; without it, it cannot be sorted.
- * @property {"number"} [kind] Aligned on the right.
+ * @property {"number" | "action"} [kind] Aligned on the right.
  */
 
 /** What a table remembers between two views. A page makes one for each table. */

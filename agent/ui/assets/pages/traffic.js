@@ -1,6 +1,6 @@
 /** Who sends the requests, the limits of single clients, and the size of the state. */
 
-import { button, facts, field, heading, loaded, notice, section } from "../components/parts.js";
+import { button, facts, field, heading, health, loaded, notice, section } from "../components/parts.js";
 import { Question } from "../components/question.js";
 import { TableState, table } from "../components/table.js";
 import { number, size } from "../lib/format.js";
@@ -31,6 +31,8 @@ const REFRESH_MS = 2_000;
 /** Finding the largest prefixes visits all keys. */
 const USAGE_REFRESH_MS = 30_000;
 const ROWS_MAX = 10;
+/** The share of the quota from which the servers warn. */
+const QUOTA_WARNING = 0.75;
 const ENTRY = "/v1/config/rate-limit/global";
 
 /** @type {[List, string, Who?][]} */
@@ -121,7 +123,13 @@ export default function traffic(context) {
       empty: "No requests.",
       state: stateOf(label),
       columns: [
-        { label, cell: (row) => [row.Name || "(all keys)", h("p", { class: "detail" }, row.Description)] },
+        {
+          label,
+          cell: (row) =>
+            who === "AccessorID" && row.Description && !row.Name.startsWith("(")
+              ? h("a", { href: context.link("acls", "tokens", row.Name), title: row.Name }, row.Description)
+              : [row.Name || "(all keys)", h("div", { class: "detail" }, row.Description)],
+        },
         ...COLUMNS.map(([title, count, format]) => ({
           label: title,
           kind: /** @type {const} */ ("number"),
@@ -132,6 +140,7 @@ export default function traffic(context) {
           ? [
               {
                 label: "Action",
+                kind: /** @type {const} */ ("action"),
                 cell: (/** @type {Row} */ row) =>
                   row.Name.startsWith("(") ? null : button("Limit", { onclick: () => askToLimit(who, row.Name) }),
               },
@@ -160,7 +169,11 @@ export default function traffic(context) {
       columns: [
         { label: "Token or address", cell: nameOf },
         { label: "Requests per second and server", kind: "number", cell: (one) => number(one.Rate) },
-        { label: "Action", cell: (one) => (write.allowed ? button("Remove", { onclick: () => remove(one) }) : null) },
+        {
+          label: "Action",
+          kind: "action",
+          cell: (one) => (write.allowed ? button("Remove", { onclick: () => remove(one) }) : null),
+        },
       ],
     });
   };
@@ -173,14 +186,16 @@ export default function traffic(context) {
         data.SilentServers.length > 0
           ? notice("info", `Missing, or older than 0.4.0: ${data.SilentServers.join(", ")}.`)
           : null,
-        section(
-          `Requests in the last ${data.Seconds} s`,
-          LISTS.map((list) => (data[list[0]].length > 0 ? busiest(list, data[list[0]]) : null)),
-        ),
+        facts([...(usage.data ? quota(usage.data) : []), ["Requests counted", `last ${data.Seconds} s`]]),
         section("Limits", limits()),
+        LISTS.map((list) =>
+          data[list[0]].length > 0
+            ? section(`Requests by ${list[1].toLowerCase()}`, busiest(list, data[list[0]]))
+            : null,
+        ),
         section(
-          "Size of the state",
-          loaded(usage, (found) => state(found, stateOf("State"))),
+          "Largest parts of the state",
+          loaded(usage, (found) => largestParts(found, stateOf("State"))),
         ),
       ]),
       question.view(),
@@ -190,30 +205,38 @@ export default function traffic(context) {
 
 /**
  * @param {Usage} usage
+ * @returns {[string, import("../lib/render.js").Children][]}
+ */
+function quota({ Bytes, QuotaBytes, IsEnforced }) {
+  const share = QuotaBytes ? Bytes / QuotaBytes : 0;
+  const status = share >= QUOTA_WARNING ? "warning" : "passing";
+  return [
+    ["Size of the state", size(Bytes)],
+    ["Quota", QuotaBytes === null ? "none" : `${size(QuotaBytes)}${IsEnforced ? "" : ", with warnings only"}`],
+    ["Used", QuotaBytes ? health(share >= 1 && IsEnforced ? "critical" : status, `${Math.floor(share * 100)}%`) : null],
+  ];
+}
+
+/**
+ * @param {Usage} usage
  * @param {TableState} tableState
  */
-function state({ Bytes, QuotaBytes, IsEnforced, Prefixes, Services, AddedWithinSeconds }, tableState) {
+function largestParts({ Prefixes, Services, AddedWithinSeconds }, tableState) {
   const parts = [
     ...Prefixes.map((one) => ({ ...one, Name: `Keys ${one.Name}` })),
     ...Services.map((one) => ({ ...one, Name: `Service ${one.Name}` })),
   ];
-  return [
-    facts([
-      ["Size", size(Bytes)],
-      ["Quota", QuotaBytes === null ? "none" : `${size(QuotaBytes)}${IsEnforced ? "" : ", with warnings only"}`],
-    ]),
-    table({
-      label: "Largest parts",
-      rows: parts.sort((a, b) => b.Bytes - a.Bytes),
-      key: (one) => one.Name,
-      empty: "There are no keys and no services.",
-      state: tableState,
-      columns: [
-        { label: "Largest parts", cell: (one) => one.Name },
-        { label: "Count", kind: "number", cell: (one) => number(one.Count) },
-        { label: "Size", kind: "number", cell: (one) => size(one.Bytes) },
-        { label: `Added in ${AddedWithinSeconds} s`, kind: "number", cell: (one) => size(one.AddedBytes) },
-      ],
-    }),
-  ];
+  return table({
+    label: "Largest parts",
+    rows: parts.sort((a, b) => b.Bytes - a.Bytes),
+    key: (one) => one.Name,
+    empty: "There are no keys and no services.",
+    state: tableState,
+    columns: [
+      { label: "Prefix or service", cell: (one) => one.Name },
+      { label: "Count", kind: "number", cell: (one) => number(one.Count) },
+      { label: "Size", kind: "number", cell: (one) => size(one.Bytes) },
+      { label: `Added in ${AddedWithinSeconds} s`, kind: "number", cell: (one) => size(one.AddedBytes) },
+    ],
+  });
 }

@@ -28,7 +28,7 @@ export function oneEntry(context, kind, name) {
   const url = path`/v1/config/${kind}/${name}`;
   const draft = new Draft("entry", context.update, { asJson: !FORMS.get(kind) });
   const question = new Question(context);
-  const versions = history(context, question, "config", `${kind}/${name}`);
+  const versions = history(context, question, "config", `${kind}/${name}`, () => !managedBy(entry.data?.Meta));
   const services = new ServiceNames(context);
   const mayWrite = context.right(known?.right ?? "operator", "write", name);
   /** @type {import("../../lib/live.js").Live<Entry>} */

@@ -12,7 +12,7 @@ import { writeKey } from "./store.js";
 import { fromBase64 } from "./value.js";
 
 /** @typedef {import("../../lib/page.js").Context} Context */
-/** @typedef {{Key: string, Flags: string, Value: string | null, ModifyIndex: string}} Row */
+/** @typedef {{Key: string, Flags: string, Value: string | null, ModifyIndex: string, Session?: string}} Row */
 /** @typedef {import("./archive.js").Item & {modified: number}} Write `modified` is 0 for a new key. */
 
 /** The browser holds the file in memory several times. */
@@ -28,14 +28,16 @@ export async function exportFolder(context, folder) {
   try {
     const { rows, isFiltered } = await readFolder(context, folder);
     saveFile(`${folder.replaceAll("/", "-").slice(0, -1) || "kv"}.json`, writeArchive(rows));
-    const exported = `Exported ${plural(rows.length, "key")}.`;
+    const locked = rows.find((row) => row.Session);
+    const locks = locked ? ` An import makes locked keys permanent, such as ${locked.Key}.` : "";
+    const exported = `Exported ${plural(rows.length, "key")}.${locks}`;
     if (isPartial({ isFiltered })) {
       const missing = isFiltered
         ? "Keys for which your token lacks key:read are missing."
         : "You are not logged in, so keys may be missing. Exporting them requires key:read.";
       context.say(`${exported} ${missing}`, true);
     } else {
-      context.say(exported);
+      context.say(exported, locked !== undefined);
     }
   } catch (error) {
     context.say(`Export failed: ${messageOf(error)}`, true);
