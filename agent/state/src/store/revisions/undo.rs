@@ -15,6 +15,9 @@ const LISTED_MAX: usize = 1000;
 /// Largest transaction that stands for an undo, in bytes: the maximum of `txn_max_req_len`.
 const TXN_BYTES_MAX: usize = 16 << 20;
 
+/// Longest pause between deletes that count as one change, in milliseconds.
+const DELETES_PAUSE_MS_MAX: u64 = 5 * 60 * 1000;
+
 /// The state to go back to. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UndoTarget {
@@ -189,10 +192,17 @@ impl Tables {
         }
         // No key is left, so the last revision of each is its delete.
         let mut deleted = BTreeSet::from([last.name().1]);
-        earlier
-            .take_while(|one| deleted.insert(one.name().1))
-            .last()
-            .or(Some(last))
+        let mut deletes = vec![last];
+        for one in earlier {
+            let pause_ms = deletes.last()?.unix_ms.saturating_sub(one.unix_ms);
+            if pause_ms > DELETES_PAUSE_MS_MAX || !deleted.insert(one.name().1) {
+                // A transaction that has also written a key is another change.
+                deletes.retain(|delete| delete.index > one.index);
+                break;
+            }
+            deletes.push(one);
+        }
+        deletes.pop()
     }
 
     fn target_index(&self, scope: &Scope, to: UndoTarget) -> u64 {

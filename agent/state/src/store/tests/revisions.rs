@@ -190,6 +190,20 @@ fn deletes_of_single_keys_are_one_change_once_they_have_emptied_the_prefix() {
         }
         assert_eq!(f.plan("a/", UndoTarget::Previous).count, count, "{last:?}");
     }
+    f.set("b/old", "x");
+    let rename = [("b/new", KvOp::Set(write("x"))), ("b/old", KvOp::Delete)];
+    let rename = rename.map(|(key, op)| {
+        crate::TxnOp::Kv(KvCommand {
+            key: key.into(),
+            op,
+        })
+    });
+    f.apply(Command::Txn(rename.to_vec()));
+    f.kv("b/new", KvOp::Delete);
+    assert_eq!(
+        f.plan("b/", UndoTarget::Previous).differences[0].name,
+        "b/new"
+    );
 }
 
 #[test]
