@@ -166,23 +166,24 @@ impl SnapshotAgent {
         loop {
             let result = self.save(storage).await;
             failures = match result {
-                Err(SaveError::NotStored(_)) => failures + 1,
-                Ok(_) | Err(SaveError::Stored(_)) => 0,
+                Err(SaveError::NotStored(_) | SaveError::Unverified(_)) => failures + 1,
+                Ok(_) | Err(SaveError::Rotation(_)) => 0,
             };
+            let is_stored = !matches!(result, Err(SaveError::NotStored(_)));
             let (status, output) = match result {
                 Ok(said) => ("passing", said),
                 Err(why) => ("critical", format!("Error saving snapshot: {why}")),
             };
             self.report(status, &output, io).await;
+            if is_stored {
+                sleep(interval).await;
+            }
             if failures >= self.settings.max_failures {
                 return failures;
             }
-            sleep(if failures > 0 {
-                interval.min(RETRY_PAUSE)
-            } else {
-                interval
-            })
-            .await;
+            if !is_stored {
+                sleep(interval.min(RETRY_PAUSE)).await;
+            }
         }
     }
 

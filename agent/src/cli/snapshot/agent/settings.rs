@@ -39,6 +39,14 @@ const KEYS: [(&str, &str); 24] = [
     ("aws_storage.s3_force_path_style", "aws-s3-force-path-style"),
 ];
 
+/// How keys begin that are meant for the snapshot agent, also if they are misplaced.
+const BLOCKS: [&str; 4] = [
+    "snapshot",
+    "local_storage",
+    "aws_storage",
+    "backup_destinations",
+];
+
 /// The keys that name a destination.
 const DESTINATIONS: [&str; 2] = ["local_storage.path", "aws_storage.s3_bucket"];
 
@@ -118,6 +126,7 @@ impl Settings {
             files.extend(paths);
         }
         let (mut all, mut has_block, mut other_file) = (Vec::new(), false, None);
+        let (mut destinations, mut has_list) = (0, false);
         for path in files.iter().chain(&given.config_file) {
             let file = DocumentFile::read(
                 &path.to_string_lossy(),
@@ -126,19 +135,24 @@ impl Settings {
             )?;
             let mut values = Vec::new();
             flatten("", &file.to_json(), &mut values);
-            let mut destinations = 0;
             for (key, value) in values {
                 // The agent's own configuration may be in the same directory or file.
                 let Some(mut name) = key.strip_prefix("snapshot_agent.") else {
+                    if BLOCKS.iter().any(|block| key.starts_with(*block)) {
+                        let place = file.place(&key);
+                        return Err(Failure::Message(format!(
+                            "{place}: {key} is outside the block snapshot_agent: move it there"
+                        )));
+                    }
                     other_file = Some(path);
                     continue;
                 };
                 has_block = true;
                 if let Some(rest) = name.strip_prefix("backup_destinations.") {
-                    name = rest;
-                    destinations += usize::from(DESTINATIONS.contains(&name) && !value.is_empty());
+                    (name, has_list) = (rest, true);
                 }
-                if destinations > 1 {
+                destinations += usize::from(DESTINATIONS.contains(&name) && !value.is_empty());
+                if has_list && destinations > 1 {
                     return Err(Failure::Message(format!(
                         "{}: backup_destinations has several destinations: run a snapshot agent for each, with its own lock_key",
                         path.display()

@@ -38,9 +38,12 @@ pub(super) enum SaveError {
     /// Nothing was stored, so another attempt is due soon.
     #[error("{0}")]
     NotStored(String),
-    /// The snapshot is stored, but its verification or the rotation has failed. Retries would only fill the storage.
+    /// The snapshot is stored, but cannot be read back. Early retries would only fill the storage.
     #[error("{0}")]
-    Stored(String),
+    Unverified(String),
+    /// The snapshot is good, but the rotation has failed.
+    #[error("{0}")]
+    Rotation(String),
 }
 
 enum Place {
@@ -109,12 +112,16 @@ impl Storage {
             None => {
                 // The newest one has the highest number, whatever the clocks of other machines say.
                 let now = u64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(0);
-                let number = now.max(last.map_or(0, |last| last.saturating_add(1)));
+                // Behind a number from the future, each must still count for the rotation.
+                let step = u64::try_from(self.interval.as_nanos()).unwrap_or(0).max(1);
+                let number = last
+                    .filter(|last| *last >= now)
+                    .map_or(now, |last| last.saturating_add(step));
                 let written = self.location(number).write_verified(bytes, true).await;
                 let index = match written.map_err(|why| format!("{}: {why}", self.place())) {
                     Ok(written) => written.about.index,
                     Err(why) if self.list().await.is_ok_and(|all| all.contains(&number)) => {
-                        return Err(SaveError::Stored(why));
+                        return Err(SaveError::Unverified(why));
                     }
                     Err(why) => return Err(SaveError::NotStored(why)),
                 };
@@ -133,7 +140,7 @@ impl Storage {
             Ok(others) => Ok(format!(
                 "{said}. Snapshots that are damaged or of another cluster are never deleted: {others}"
             )),
-            Err(why) => Err(SaveError::Stored(format!("{said}, but {why}"))),
+            Err(why) => Err(SaveError::Rotation(format!("{said}, but {why}"))),
         }
     }
 
