@@ -172,8 +172,8 @@ fn forward(
         route::set_timeouts(&mut action, timeouts);
     }
     let url = own.url_rewrite.as_ref().or(all.url_rewrite.as_ref());
-    if let Some(url) = url {
-        extend(&mut action, rewrite(condition, url.path.as_deref()));
+    if let Some(path) = url.and_then(|url| url.path.as_ref()) {
+        extend(&mut action, rewrite(condition, path));
     }
     Some(json!({"route": action}))
 }
@@ -184,12 +184,12 @@ fn behind_router(chain: &Chain) -> &Node {
     default_route.map_or(chain.start(), |route| chain.node(&route.next_node))
 }
 
-/// Replaces what a condition has matched of the path. Without `path`, a matched prefix is removed.
-fn rewrite(condition: &Condition, path: Option<&str>) -> Value {
+/// Replaces what a condition has matched of the path.
+fn rewrite(condition: &Condition, path: &str) -> Value {
     if matches!(condition.path.r#match.as_str(), "exact" | "regex") {
         return json!({"prefix_rewrite": path});
     }
-    let (prefix, path) = (prefix(condition), path.unwrap_or("/"));
+    let prefix = prefix(condition);
     if prefix.ends_with('/') == path.ends_with('/') {
         return json!({"prefix_rewrite": path});
     }

@@ -262,8 +262,8 @@ fn a_rewrite_leaves_one_slash_between_the_new_prefix_and_the_rest() {
         ("/", "/v1", "/", "/v1"),
         ("/old/", "/v1", "/old/items", "/v1/items"),
         ("/old", "/v1/", "/old/items", "/v1/items"),
-        ("/old", "", "/old/items", "/items"),
-        ("/old", "", "/old", "/"),
+        ("/old", "/", "/old/items", "/items"),
+        ("/old", "/", "/old", "/"),
     ] {
         let mut rules = to_web();
         rules[0]["Matches"] = json!([{"Path": {"Match": "prefix", "Value": prefix}}]);
