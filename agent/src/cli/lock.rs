@@ -38,6 +38,9 @@ const TIME_MAX: Duration = Duration::from_secs(60);
 /// Pause before the next attempt when a free lock was refused, usually because of the lock delay after a lost session.
 const RETRY: Duration = Duration::from_secs(2);
 
+/// Time beyond `-timeout` for the requests that take a free lock.
+const REQUEST_GRACE: Duration = Duration::from_secs(10);
+
 /// Pause after a failed query of the lock while the command runs.
 const MONITOR_PAUSE: Duration = Duration::from_secs(1);
 
@@ -108,7 +111,7 @@ enum AcquireError {
     #[error("timed out")]
     TimedOut,
     #[error(
-        "existing key does not match lock use: {0} belongs to a semaphore. Use the -n of its holders, or delete the key if it has none"
+        "existing key does not match lock use: {0} belongs to a semaphore. Use the -n of its holders"
     )]
     Semaphore(String),
     #[error("semaphore limit conflict (lock: {lock}, local: {local})")]
@@ -270,15 +273,19 @@ async fn acquire(flags: &Flags, lock: &Guard, renewal: &Renewal) -> Result<(), F
     };
     let deadline = (!limit.is_zero()).then(|| Instant::now() + limit);
     let failed = "Lock acquisition failed";
-    lock.acquire(deadline)
-        .await
-        .map_err(Failure::because(failed))?;
+    until(
+        deadline.map(|end| end + REQUEST_GRACE),
+        lock.acquire(deadline),
+    )
+    .await
+    .and_then(|acquired| acquired)
+    .map_err(Failure::because(failed))?;
     // The lock may have become free at the end of an outage.
     let renewed = timeout(SESSION_TTL, renewal.current()).await;
     renewed.map_err(|_| Failure::Message(format!("{failed}: the session cannot be renewed")))
 }
 
-/// Limits a wait for other holders. The requests that take a free lock have no deadline.
+/// Waits until the deadline, if there is one.
 async fn until<T>(
     deadline: Option<Instant>,
     wait: impl Future<Output = T>,
@@ -329,6 +336,7 @@ impl Lock {
             if pair
                 .as_ref()
                 .is_some_and(|pair| pair.flags == semaphore::FLAGS)
+                && self.has_contenders().await?
             {
                 return Err(AcquireError::Semaphore(self.key.clone()));
             }
@@ -341,6 +349,17 @@ impl Lock {
             until(deadline, sleep(RETRY)).await?;
             index = 0;
         }
+    }
+
+    /// Whether a session holds or wants a slot of a semaphore beside the key.
+    async fn has_contenders(&self) -> Result<bool, Error> {
+        let pairs = self
+            .client
+            .kv_list(self.key.trim_end_matches(".lock"), &[])
+            .await?;
+        Ok(pairs
+            .iter()
+            .any(|pair| pair.flags == semaphore::FLAGS && pair.session.is_some()))
     }
 
     /// Waits until the session has lost the lock, and returns the reason.
