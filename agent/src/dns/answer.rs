@@ -237,7 +237,11 @@ impl RecordBuilder<'_> {
             own
         };
         let tagged = self
-            .other_family(address)
+            .other_family(if uses_node {
+                node.address.as_str()
+            } else {
+                own
+            })
             .and_then(|tag| service.tagged_addresses.get(tag));
         tagged.map_or(address, |tagged| &tagged.address)
     }

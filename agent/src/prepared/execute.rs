@@ -87,23 +87,13 @@ pub(crate) async fn execute<R: Reader>(
     let Some(query) = query else {
         return Ok(Outcome::NoSuchQuery);
     };
-    let mut search = Search {
+    let mut search = Search::<R::Error> {
         name,
         query: &query,
         connect,
-        is_delegated: has_hidden_token(&query),
+        refusal: None,
     };
-    let mut instances = match search.run(reader, None).await {
-        // Servers before 0.5.0 do not search for others, so the caller's token has to do.
-        Err(error) if search.is_delegated => {
-            search.is_delegated = false;
-            match search.run(reader, None).await? {
-                (instances, true) if instances.is_empty() => return Err(error),
-                (instances, _) => instances,
-            }
-        }
-        found => found?.0,
-    };
+    let mut instances = search.run(reader, None).await?;
     let (mut failed_over_to, mut failovers, mut failures) = (None, 0, Vec::new());
     let settings = &query.service.failover;
     if instances.is_empty() && (settings.nearest_n > 0 || !settings.datacenters.is_empty()) {
@@ -112,13 +102,16 @@ pub(crate) async fn execute<R: Reader>(
         for other in failover(settings, &others) {
             failovers += 1;
             match search.run(reader, Some(&other)).await {
-                Ok((found, _)) => (instances, failed_over_to) = (found, Some(other)),
+                Ok(found) => (instances, failed_over_to) = (found, Some(other)),
                 Err(error) => failures.push((other, error)),
             }
             if !instances.is_empty() {
                 break;
             }
         }
+    }
+    if let Some(error) = search.refusal.filter(|_| instances.is_empty()) {
+        return Err(error);
     }
     Ok(Outcome::Executed(Box::new(Executed {
         query,
@@ -152,42 +145,56 @@ fn has_hidden_token(query: &PreparedQuery) -> bool {
 }
 
 /// The search for the instances of a query.
-struct Search<'a> {
+struct Search<'a, E> {
     name: &'a str,
     query: &'a PreparedQuery,
     connect: bool,
-    /// Whether a server searches, because this agent may not know the query's token.
-    is_delegated: bool,
+    /// Why no server has searched with the query's token, if ACLs then hid instances from the caller.
+    refusal: Option<E>,
 }
 
-impl Search<'_> {
-    /// The matching instances in one datacenter, and whether ACLs hide others.
-    async fn run<R: Reader>(
-        &self,
+impl<E: From<rpc::Error> + Send> Search<'_, E> {
+    /// The matching instances in one datacenter. A server searches if this agent may not know the query's token.
+    async fn run<R: Reader<Error = E>>(
+        &mut self,
         reader: &mut R,
         failover: Option<&str>,
-    ) -> Result<(Vec<ServiceHealth>, bool), R::Error> {
-        let (datacenter, query) = if self.is_delegated {
-            let search = PreparedSearch {
+    ) -> Result<Vec<ServiceHealth>, E> {
+        let mut refusal = None;
+        if has_hidden_token(self.query) {
+            let search = Query::PreparedSearch(Box::new(PreparedSearch {
                 name: self.name.to_owned(),
                 modify_index: self.query.modify_index,
                 connect: self.connect,
                 failover: failover.map(str::to_owned),
-            };
-            (None, Query::PreparedSearch(Box::new(search)))
-        } else {
-            (failover, health_query(self.query, self.connect))
-        };
-        let mut reply = reader
-            .read(Authority::of(self.query), datacenter, query)
-            .await?;
-        if datacenter != failover && reader.translates_addresses() {
-            translate::to_wan(&mut reply.answer);
+            }));
+            let found = reader.read(Authority::Caller, None, search).await;
+            match found {
+                Ok(mut reply) => {
+                    if failover.is_some() && reader.translates_addresses() {
+                        translate::to_wan(&mut reply.answer);
+                    }
+                    return self.matching(reply.answer);
+                }
+                // Servers before 0.5.0 do not search for others, so the caller's token has to do.
+                Err(error) => refusal = Some(error),
+            }
         }
-        let Answer::ServiceHealth(mut instances) = reply.answer else {
+        let health = health_query(self.query, self.connect);
+        let reply = reader
+            .read(Authority::of(self.query), failover, health)
+            .await?;
+        if reply.filtered {
+            self.refusal = refusal;
+        }
+        self.matching(reply.answer)
+    }
+
+    fn matching(&self, answer: Answer) -> Result<Vec<ServiceHealth>, E> {
+        let Answer::ServiceHealth(mut instances) = answer else {
             return Err(rpc::Error::Unknown.into());
         };
         instances.retain(|entry| matches(self.query, entry));
-        Ok((instances, reply.filtered))
+        Ok(instances)
     }
 }

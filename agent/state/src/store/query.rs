@@ -541,7 +541,9 @@ impl Tables {
             Query::NodeInfos { node: None } => {
                 Indexes::same(catalog.index.any().max(self.entries.index))
             }
-            Query::NodeServices { node } if Uuid::try_parse(node).is_ok() => {
+            Query::NodeServices { node }
+                if Uuid::try_parse(node).is_ok() && catalog.node_row(node).is_none() =>
+            {
                 // An ID can move to another node.
                 let row = catalog.node_by_name_or_id(node);
                 Indexes::same(row.map_or(0, |row| row.index).max(catalog.index.nodes))
