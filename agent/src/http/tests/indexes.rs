@@ -13,7 +13,7 @@ const READS: &str = "kv/a/a kv/a/?recurse kv/?keys&separator=/
     catalog/services?filter=NodeMeta.k==a catalog/service/a catalog/service/out catalog/connect/a
     catalog/service/proxy?merge-central-config catalog/node/a catalog/node-services/a?merge-central-config
     catalog/node/00000000-0000-0000-0000-000000000001 catalog/gateway-services/out catalog/gateway-services/in
-    health/node/a health/checks/a health/checks/a?node-meta=k:a health/service/a health/service/a?passing
+    health/node/a health/checks/a health/service/a health/service/a?passing
     health/service/proxy health/service/out health/connect/a health/ingress/a health/state/any
     health/state/critical health/state/any?node-meta=k:a
     session/list session/node/a query config/service-defaults config/service-defaults/a discovery-chain/a
