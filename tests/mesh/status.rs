@@ -316,7 +316,7 @@ fn agents_of_this_and_the_last_release_list_the_proxies_of_both() {
 /// Envoy trusts the roots of its bootstrap, and a root cross-signs only its successor.
 #[test]
 #[ignore = "make test-all"]
-fn with_auto_encrypt_a_proxy_is_cut_off_after_two_rotations_until_it_gets_the_new_root() {
+fn with_auto_encrypt_a_proxy_is_cut_off_after_five_rotations_until_it_gets_the_new_root() {
     if !unless_consul(NO_STATUS) {
         return;
     }
@@ -365,9 +365,11 @@ fn with_auto_encrypt_a_proxy_is_cut_off_after_two_rotations_until_it_gets_the_ne
         mesh.start_agent("B", settings.clone());
     };
     envoy.wait_until_ready();
-    let before = serials(&envoy);
-    rotate_and_restart(&mut mesh);
-    wait_until("Envoy has connected again", || serials(&envoy) != before);
+    for _ in 0..4 {
+        let before = serials(&envoy);
+        rotate_and_restart(&mut mesh);
+        wait_until("Envoy has connected again", || serials(&envoy) != before);
+    }
 
     rotate_and_restart(&mut mesh);
     wait_until("Envoy distrusts the agent", || {
