@@ -91,11 +91,10 @@ pub(super) fn apply_to_tls(
     }
     if auto.allow_tls {
         if !tls.rpc.has_certificate() {
-            return invalid(
-                "auto_encrypt.allow_tls needs cert_file and key_file in tls.internal_rpc or tls.defaults: clients request certificates over TLS only",
+            warnings.push(
+                "auto_encrypt.allow_tls has no effect without cert_file and key_file in tls.internal_rpc or tls.defaults: clients request certificates over TLS only".into(),
             );
-        }
-        if !tls.rpc.verify_incoming {
+        } else if !tls.rpc.verify_incoming {
             warnings.push(
                 "if auto_encrypt.allow_tls is turned on, tls.internal_rpc.verify_incoming should be enabled (either explicitly or via tls.defaults.verify_incoming), as soon as every agent has a certificate".into(),
             );
@@ -143,6 +142,12 @@ mod tests {
     }
 
     #[test]
+    fn server_without_a_certificate_gets_a_warning() {
+        let loaded = load_with(r#", "server": true, "auto_encrypt": {"allow_tls": true}"#).unwrap();
+        assert!(loaded.warnings[0].contains("has no effect without cert_file"));
+    }
+
+    #[test]
     fn contradictory_settings_are_refused_by_key() {
         for (text, wanted) in [
             (
@@ -160,10 +165,6 @@ mod tests {
             (
                 r#""server": true, "auto_encrypt": {"allow_tls": true}, "connect": {"enabled": false}"#,
                 "auto_encrypt.allow_tls needs the Connect CA",
-            ),
-            (
-                r#""server": true, "auto_encrypt": {"allow_tls": true}"#,
-                "auto_encrypt.allow_tls needs cert_file and key_file",
             ),
             (
                 r#""auto_encrypt": {"tls": true}"#,
