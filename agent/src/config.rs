@@ -436,6 +436,9 @@ pub struct LogSettings {
     pub file: Option<PathBuf>,
     /// Rotation of the file.
     pub rotation: LogRotation,
+    /// Number of the facility under which all lines go to syslog as well. Keys `enable_syslog` and `syslog_facility`.
+    /// Default none.
+    pub syslog: Option<u8>,
 }
 
 impl Config {

@@ -21,6 +21,7 @@ pub mod audit;
 mod file;
 pub mod line;
 mod queue;
+mod syslog;
 #[cfg(test)]
 mod tests;
 
@@ -52,6 +53,8 @@ struct Inner {
     console: Console,
     console_queue: Option<Queue>,
     file: Option<(Arc<Mutex<LogFile>>, Queue)>,
+    /// With the number of the facility.
+    syslog: Option<(u8, Queue)>,
     monitors: Mutex<Vec<Sink>>,
 }
 
@@ -113,6 +116,7 @@ impl Log {
                 console: Arc::new(|_| {}),
                 console_queue: None,
                 file: None,
+                syslog: None,
                 monitors: Mutex::default(),
             }),
         }
@@ -126,6 +130,9 @@ impl Log {
         let file = settings.file.as_deref();
         let file = file.map(|path| LogFile::open(path, settings.rotation, now_ms()));
         let file = file.map(|file| start_file(file?, Arc::clone(&console), settings.json));
+        let syslog = settings
+            .syslog
+            .map(|facility| start_syslog(facility, Arc::clone(&console), settings.json));
         Ok(Log {
             inner: Arc::new(Inner {
                 level: AtomicU8::new(rank(settings.level)),
@@ -134,6 +141,7 @@ impl Log {
                 console,
                 console_queue,
                 file: file.transpose()?,
+                syslog: syslog.transpose()?,
                 monitors: Mutex::default(),
             }),
         })
@@ -167,7 +175,8 @@ impl Log {
     /// Waits until the lines so far are written, but not for an output that is stalled.
     pub fn flush(&self) {
         let file = self.inner.file.iter().map(|(_, queue)| queue);
-        for queue in self.inner.console_queue.iter().chain(file) {
+        let syslog = self.inner.syslog.iter().map(|(_, queue)| queue);
+        for queue in self.inner.console_queue.iter().chain(file).chain(syslog) {
             queue.flush(FLUSH_TIME_MAX);
         }
     }
@@ -267,6 +276,9 @@ impl Inner {
             if let Some((_, queue)) = &self.file {
                 queue.push(Arc::clone(&printed));
             }
+            if let Some((facility, queue)) = &self.syslog {
+                queue.push(syslog::message(*facility, line.level, &printed).into());
+            }
             (self.console)(printed);
         }
         for sink in lock(&self.monitors).iter() {
@@ -331,6 +343,21 @@ fn start_file(
         }
     };
     Ok((file, start_queue(write, json)?))
+}
+
+/// Starts the thread that writes to syslog. The first of consecutive errors goes to `console`.
+fn start_syslog(facility: u8, console: Console, json: bool) -> Result<(u8, Queue), Error> {
+    let mut is_failing = false;
+    let write = move |message: &str| {
+        let sent = syslog::send(syslog::SOCKET.as_ref(), message);
+        if !std::mem::replace(&mut is_failing, sent.is_err())
+            && let Err(error) = sent
+        {
+            let text = format!("Cannot write to syslog at {}", syslog::SOCKET);
+            console(warning(&text, "error", error.to_string().into(), json).into());
+        }
+    };
+    Ok((facility, start_queue(write, json)?))
 }
 
 /// A line about the log itself, with one field.

@@ -114,6 +114,9 @@ struct AgentFlags {
     /// Write the log as JSON
     #[arg(long)]
     log_json: Option<bool>,
+    /// Also send the log to syslog
+    #[arg(long)]
+    syslog: Option<bool>,
     /// Minimum level of log messages: trace, debug, info, warn or error [default: info]
     #[arg(long)]
     log_level: Option<String>,
@@ -306,6 +309,7 @@ fn layer(flags: AgentFlags) -> Result<Layer, Failure> {
         join_wan,
         log_file,
         log_json,
+        syslog,
         log_level,
         log_rotate_bytes,
         log_rotate_duration,
@@ -356,6 +360,7 @@ fn layer(flags: AgentFlags) -> Result<Layer, Failure> {
         enable_script_checks,
         log_file,
         log_json,
+        enable_syslog: syslog,
         log_level,
         log_rotate_bytes: log_rotate_bytes.map(Number),
         log_rotate_duration,
@@ -554,7 +559,7 @@ mod tests {
                 other => panic!("{line}: {other:?}"),
             }
         }
-        let parsed = parse("-segment abc -syslog").expect("judged later");
+        let parsed = parse("-segment abc -read-replica").expect("judged later");
         assert_eq!(parsed.settings.findings.len(), 2);
     }
 }

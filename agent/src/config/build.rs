@@ -274,7 +274,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         state: super::state::check(&layer, dev)?,
         rates: super::rates::check(&layer.limits)?,
         telemetry: super::telemetry::check(&layer.telemetry, machine, warnings),
-        log: check_log(&layer, dev)?,
+        log: check_log(&layer, dev, warnings)?,
         audit: super::audit::check(&layer, warnings),
         pid_file: path(layer.pid_file.as_deref()),
         tagged_addresses: layer.tagged_addresses.clone(),
@@ -584,7 +584,7 @@ fn check_autopilot(layer: &Layer) -> Result<Autopilot, Error> {
     })
 }
 
-fn check_log(layer: &Layer, dev: bool) -> Result<LogSettings, Error> {
+fn check_log(layer: &Layer, dev: bool, warnings: &mut Vec<String>) -> Result<LogSettings, Error> {
     let level = layer.log_level.as_deref();
     let level = level.map_or(if dev { "DEBUG" } else { "INFO" }, str::trim);
     Ok(LogSettings {
@@ -596,6 +596,7 @@ fn check_log(layer: &Layer, dev: bool) -> Result<LogSettings, Error> {
         json: layer.log_json.unwrap_or(false),
         file: path(layer.log_file.as_deref()),
         rotation: super::log::check_rotation(layer)?,
+        syslog: super::log::syslog_facility(layer, warnings),
     })
 }
 

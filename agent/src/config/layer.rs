@@ -135,6 +135,8 @@ layers! {
         limits: LimitsLayer,
         log_file: Option<String>,
         log_json: Option<bool>,
+        enable_syslog: Option<bool>,
+        syslog_facility: Option<String>,
         log_level: Option<String>,
         log_rotate_bytes: Option<Number>,
         log_rotate_duration: Option<GoDuration>,

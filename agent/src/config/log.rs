@@ -1,4 +1,4 @@
-//! Rotation of the log file. Pure.
+//! Rotation of the log file, and syslog. Pure.
 
 use std::time::Duration;
 
@@ -35,10 +35,55 @@ pub(super) fn check_rotation(layer: &Layer) -> Result<LogRotation, Error> {
     })
 }
 
+/// The number of the syslog facility (RFC 5424, section 6.2.1), if syslog is enabled.
+pub(super) fn syslog_facility(layer: &Layer, warnings: &mut Vec<String>) -> Option<u8> {
+    const LOCAL0: u8 = 16;
+    const SYSTEM: &str = "KERN USER MAIL DAEMON AUTH SYSLOG LPR NEWS UUCP CRON AUTHPRIV FTP";
+    const LOCAL: &str = "LOCAL0 LOCAL1 LOCAL2 LOCAL3 LOCAL4 LOCAL5 LOCAL6 LOCAL7";
+    layer.enable_syslog.filter(|is_on| *is_on)?;
+    let name = layer.syslog_facility.as_deref().unwrap_or("LOCAL0");
+    let mut known = SYSTEM
+        .split(' ')
+        .zip(0..)
+        .chain(LOCAL.split(' ').zip(LOCAL0..));
+    let found = known.find(|(known, _)| known.eq_ignore_ascii_case(name));
+    if found.is_none() {
+        warnings.push(format!(
+            "syslog_facility: {name:?} is unknown, so LOCAL0 is used: choose from {SYSTEM} {LOCAL}"
+        ));
+    }
+    Some(found.map_or(LOCAL0, |(_, number)| number))
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::tests::load_with;
     use super::*;
+
+    #[test]
+    fn syslog_has_the_facility_local0_unless_another_is_known() {
+        for (more, facility, warnings) in [
+            (r#", "syslog_facility": "USER""#, None, 0),
+            (r#", "enable_syslog": true"#, Some(16), 0),
+            (
+                r#", "enable_syslog": true, "syslog_facility": "daemon""#,
+                Some(3),
+                0,
+            ),
+            (
+                r#", "enable_syslog": true, "syslog_facility": "LOCAL8""#,
+                Some(16),
+                1,
+            ),
+        ] {
+            let loaded = load_with(more).unwrap();
+            assert_eq!(
+                (loaded.config.log.syslog, loaded.warnings.len()),
+                (facility, warnings),
+                "{more}"
+            );
+        }
+    }
 
     #[test]
     fn file_is_rotated_daily_if_any_key_of_rotation_is_set() {

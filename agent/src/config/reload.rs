@@ -189,6 +189,7 @@ impl Diff {
             json,
             file,
             rotation,
+            syslog,
         } = &old.log;
         if *level != new.log.level {
             self.live.push("log_level");
@@ -216,6 +217,16 @@ impl Diff {
             (old.dns.addresses == new.dns.addresses, "addresses.dns"),
             (old.dns.alt_domain == new.dns.alt_domain, "alt_domain"),
             (*json == new.log.json, "log_json"),
+            (
+                syslog.is_some() == new.log.syslog.is_some(),
+                "enable_syslog",
+            ),
+            (
+                syslog
+                    .zip(new.log.syslog)
+                    .is_none_or(|(old, new)| old == new),
+                "syslog_facility",
+            ),
             (*file == new.log.file, "log_file"),
             (
                 *rotation == new.log.rotation,

@@ -91,6 +91,7 @@ fn captured(level: Level) -> (Log, Arc<Mutex<String>>) {
         json: false,
         file: None,
         rotation: LogRotation::default(),
+        syslog: None,
     };
     let print = Arc::new(move |line: Arc<str>| lock(&console).push_str(&line));
     (
@@ -181,6 +182,7 @@ fn reopening_creates_a_moved_log_file_again() {
         json: false,
         file: Some(path.clone()),
         rotation: LogRotation::default(),
+        syslog: None,
     };
     let log = Log::new(&settings, Arc::new(|_| {}), None).expect("writable");
     log.inner.write(&line("one", &[]));

@@ -16,14 +16,13 @@ const FLAGS: &[(&str, &str, FlagKind)] = &[
     ("raft-protocol", "raft_protocol", FlagKind::WithValue),
     ("read-replica", "read_replica", FlagKind::Switch),
     ("segment", "segment", FlagKind::WithValue),
-    ("syslog", "enable_syslog", FlagKind::Switch),
 ];
 
 /// Whether a flag takes a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FlagKind {
     WithValue,
-    /// A switch: `-syslog` or `-syslog=false`.
+    /// A switch: `-read-replica` or `-read-replica=false`.
     Switch,
 }
 
@@ -77,7 +76,7 @@ mod tests {
         let found = effect("disable-host-node-id", "false");
         assert!(matches!(found, Some(AlwaysOn(_))), "{found:?}");
         for (name, value) in [
-            ("syslog", "false"),
+            ("read-replica", "false"),
             ("raft-protocol", "3"),
             ("disable-host-node-id", "true"),
         ] {

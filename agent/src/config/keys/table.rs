@@ -11,7 +11,6 @@ const NO_CIRCONUS: &str =
     "this version does not support Circonus: use statsd, DogStatsD or Prometheus";
 const NO_CACHE_RATE: &str = "cached results are refreshed as soon as they change";
 const NO_STREAMING: &str = "clients always share identical blocking queries";
-const NO_SYSLOG: &str = "use log_file, or the journal";
 const NO_MANAGED_PROXIES: &str = "Consul has removed managed proxies: define a sidecar_service";
 const NO_UPDATE_CHECK: &str = "this version does not check for updates";
 const ONE_ADDRESS: &str = "use advertise_addr, which accepts IPv4 and IPv6 addresses";
@@ -167,7 +166,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("enable_debug", Used),
     ("enable_local_script_checks", Used),
     ("enable_script_checks", Used),
-    ("enable_syslog", Warned(NO_SYSLOG)),
+    ("enable_syslog", Used),
     ("encrypt", Used),
     ("encrypt_verify_incoming", Used),
     ("encrypt_verify_outgoing", Used),
@@ -310,7 +309,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("start_join_wan", Renamed("retry_join_wan")),
     ("sync_coordinate_interval_min", Ignored(NOT_CONFIGURABLE)),
     ("sync_coordinate_rate_target", Ignored(NOT_CONFIGURABLE)),
-    ("syslog_facility", Warned(NO_SYSLOG)),
+    ("syslog_facility", Used),
     ("tagged_addresses", Used),
     ("telemetry.circonus_api_app", Warned(NO_CIRCONUS)),
     ("telemetry.circonus_api_token", Warned(NO_CIRCONUS)),
