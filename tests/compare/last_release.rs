@@ -12,9 +12,13 @@ use crate::answer::Answer;
 use crate::peer::Peer;
 use crate::table::{self, Group, Request};
 
-/// Breaks that correct a wrong or unsafe result: the request, a pattern of what is lost, and the reason. Each has a line in
+/// Breaks that correct a wrong or unsafe result: patterns of the request and of what is lost, and the reason. Each has a line in
 /// the changelog. A release empties the list.
-const EXCEPTIONS: &[(&str, &str, &str)] = &[];
+const EXCEPTIONS: &[(&str, &str, &str)] = &[(
+    "*",
+    "*/TaggedAddresses: object",
+    "a node without any has null, because the Java client com.orbitz throws on {}",
+)];
 
 #[test]
 #[ignore = "make test-all"]
@@ -25,7 +29,7 @@ fn what_succeeded_with_the_last_release_still_succeeds() {
         .flat_map(|(_, group)| breaks_in(group))
         .collect();
     let excuses = |(request, pattern, _): &(&str, &str, &str), (of, lost): &(String, String)| {
-        request == of && table::matches(pattern, lost)
+        table::matches(request, of) && table::matches(pattern, lost)
     };
     let unlisted = found
         .iter()

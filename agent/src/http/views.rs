@@ -82,6 +82,7 @@ pub(super) struct CatalogService<'a> {
     node: &'a str,
     address: &'a str,
     datacenter: &'a str,
+    #[serde(serialize_with = "SmallMap::serialize_or_null")]
     tagged_addresses: &'a SmallMap,
     node_meta: &'a SmallMap,
     service_kind: &'a str,
@@ -318,6 +319,7 @@ pub(super) struct NodeInfoView<'a> {
     id: NodeId,
     node: &'a str,
     address: &'a str,
+    #[serde(serialize_with = "SmallMap::serialize_or_null")]
     tagged_addresses: &'a SmallMap,
     meta: Cow<'a, SmallMap>,
     services: Vec<NodeService<'a>>,

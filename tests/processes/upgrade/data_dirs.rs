@@ -120,7 +120,13 @@ fn answer(agent: &Agent, request: &str) -> Value {
 fn includes(found: &Value, recorded: &Value) -> bool {
     match (found, recorded) {
         (Value::Object(_), Value::Object(fields)) => {
-            fields.iter().all(|(name, of)| includes(&found[name], of))
+            // Since 0.5.0, a node without tagged addresses has null.
+            let is_no_address = |name: &str, of: &Value| {
+                name == "TaggedAddresses" && *of == json!({}) && found[name].is_null()
+            };
+            fields
+                .iter()
+                .all(|(name, of)| includes(&found[name], of) || is_no_address(name, of))
         }
         (Value::Array(found), Value::Array(rows)) => rows
             .iter()

@@ -8,7 +8,7 @@ const WEB: &str = r#"{"Node":"n","Address":"10.0.0.1","ID":"00000000-0000-0000-0
 async fn registered_services_have_consuls_json() {
     let bench = TestServer::new();
     bench.put("/v1/catalog/register", WEB).await.is(200, "true");
-    let node = r#"{"ID":"00000000-0000-0000-0000-000000000007","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":{},"Meta":{"Rack":"1"},"CreateIndex":2,"ModifyIndex":2}"#;
+    let node = r#"{"ID":"00000000-0000-0000-0000-000000000007","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"Meta":{"Rack":"1"},"CreateIndex":2,"ModifyIndex":2}"#;
     let service = r#"{"ID":"web1","Service":"web","Tags":["v1","primary"],"Address":"","Meta":{"Ver":"2"},"Port":80,"Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,"Proxy":{"Mode":"","MeshGateway":{},"Expose":{}},"Connect":{},"PeerName":"","CreateIndex":2,"ModifyIndex":2}"#;
     let check = r#"{"Node":"n","CheckID":"c1","Name":"","Status":"warning","Notes":"","Output":"","ServiceID":"web1","ServiceName":"web","ServiceTags":["v1","primary"],"Type":"","Interval":"","Timeout":"","ExposedPort":0,"Definition":{},"CreateIndex":2,"ModifyIndex":2}"#;
     let node_check = r#"{"Node":"n","CheckID":"node check","Name":"node check","Status":"passing","Notes":"","Output":"","ServiceID":"","ServiceName":"","ServiceTags":[],"Type":"","Interval":"","Timeout":"","ExposedPort":0,"Definition":{},"CreateIndex":2,"ModifyIndex":2}"#;
@@ -22,7 +22,7 @@ async fn registered_services_have_consuls_json() {
         ("catalog/node-services/n", format!(r#"{{"Node":{node},"Services":[{service}]}}"#)),
         (
             "catalog/service/web?tag=V1&tag=primary",
-            r#"[{"ID":"00000000-0000-0000-0000-000000000007","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":{},"NodeMeta":{"Rack":"1"},"ServiceKind":"","ServiceID":"web1","ServiceName":"web","ServiceTags":["v1","primary"],"ServiceAddress":"","ServiceWeights":{"Passing":1,"Warning":1},"ServiceMeta":{"Ver":"2"},"ServicePort":80,"ServiceSocketPath":"","ServiceEnableTagOverride":false,"ServiceProxy":{"Mode":"","MeshGateway":{},"Expose":{}},"ServiceConnect":{},"ServiceLocality":null,"CreateIndex":2,"ModifyIndex":2}]"#.into(),
+            r#"[{"ID":"00000000-0000-0000-0000-000000000007","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"NodeMeta":{"Rack":"1"},"ServiceKind":"","ServiceID":"web1","ServiceName":"web","ServiceTags":["v1","primary"],"ServiceAddress":"","ServiceWeights":{"Passing":1,"Warning":1},"ServiceMeta":{"Ver":"2"},"ServicePort":80,"ServiceSocketPath":"","ServiceEnableTagOverride":false,"ServiceProxy":{"Mode":"","MeshGateway":{},"Expose":{}},"ServiceConnect":{},"ServiceLocality":null,"CreateIndex":2,"ModifyIndex":2}]"#.into(),
         ),
         ("catalog/service/web?tag=other", "[]".into()),
         ("catalog/service/web?node-meta=Rack:2", "[]".into()),

@@ -106,6 +106,28 @@ impl<V: fmt::Debug> fmt::Debug for SmallMap<V> {
     }
 }
 
+impl SmallMap {
+    /// Serializes an empty map as `null` in JSON, for objects in which typed clients require certain keys.
+    ///
+    /// # Errors
+    /// Those of the serializer.
+    pub fn serialize_or_null<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.is_empty() && serializer.is_human_readable() {
+            return serializer.serialize_none();
+        }
+        self.serialize(serializer)
+    }
+
+    pub(super) fn deserialize_or_null<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Self, D::Error> {
+        if deserializer.is_human_readable() {
+            return Option::deserialize(deserializer).map(Option::unwrap_or_default);
+        }
+        Self::deserialize(deserializer)
+    }
+}
+
 impl<V: Serialize> Serialize for SmallMap<V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.iter())

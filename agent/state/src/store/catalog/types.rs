@@ -23,6 +23,10 @@ pub struct Node {
     /// Datacenter.
     pub datacenter: String,
     /// Addresses by purpose: lan, wan, lan_ipv4 and so on.
+    #[serde(
+        serialize_with = "SmallMap::serialize_or_null",
+        deserialize_with = "SmallMap::deserialize_or_null"
+    )]
     pub tagged_addresses: SmallMap,
     /// Metadata.
     pub meta: SmallMap,

@@ -355,7 +355,7 @@ fn node_and_check_json_have_consuls_fields_in_consuls_order() {
     };
     assert_eq!(
         serde_json::to_string(&all[1]).unwrap(),
-        r#"{"ID":"00000000-0000-0000-0000-000000000001","Node":"n","Address":"10.0.0.1","Datacenter":"","TaggedAddresses":{},"Meta":{},"CreateIndex":1,"ModifyIndex":1}"#
+        r#"{"ID":"00000000-0000-0000-0000-000000000001","Node":"n","Address":"10.0.0.1","Datacenter":"","TaggedAddresses":null,"Meta":{},"CreateIndex":1,"ModifyIndex":1}"#
     );
     let json = serde_json::to_string(&all[0]).unwrap();
     assert!(json.starts_with(r#"{"ID":"","Node":"m""#), "{json}");
