@@ -77,6 +77,11 @@ pub(super) enum OpenError {
     /// It is not encrypted.
     #[error("it is not encrypted, but encrypt_verify_incoming requires it")]
     Plain,
+    /// It has the form of Consul's gossip.
+    #[error(
+        "it looks like an agent of Consul, which cannot be in one cluster with this one: see docs/start/migration.md"
+    )]
+    Consul,
     /// No installed key decrypts it.
     #[error("No installed keys could decrypt the message")]
     NoKey,
@@ -298,6 +303,7 @@ impl Sealer {
     pub(super) fn open_in_place<'a>(&self, bytes: &'a mut [u8]) -> Result<&'a [u8], OpenError> {
         if !bytes.starts_with(&DATAGRAM_MAGIC) {
             return match self.verify_incoming {
+                true if is_of_consul(bytes) => Err(OpenError::Consul),
                 true => Err(OpenError::Plain),
                 false => Ok(bytes),
             };
@@ -342,6 +348,11 @@ impl Sealer {
     pub(super) fn requires_encryption(&self) -> bool {
         self.verify_incoming
     }
+}
+
+/// Whether a datagram or a stream begins like those of Consul: with a message type of memberlist, or its label.
+pub(super) fn is_of_consul(bytes: &[u8]) -> bool {
+    matches!(bytes.first(), Some(0..=13 | 244))
 }
 
 /// Whether a datagram has the header of an encrypted one.

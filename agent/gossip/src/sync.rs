@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::codec::{DecodeError, Exchange, FRAME_HEAD, FrameKind, decode_frame_head, encode_frame};
 use super::conflicts::{Conflict, says_in_use};
 use super::driver::Command;
-use super::encryption::{self, OpenError, Sealer, is_encrypted_stream, was_closed};
+use super::encryption::{self, OpenError, Sealer, is_encrypted_stream, is_of_consul, was_closed};
 use super::keyring::KeyringOp;
 use super::{JoinError, Shared, Tags};
 use agent_env::{BoxStream, Env, Listener};
@@ -35,7 +35,9 @@ enum StreamError {
     Decode(#[from] DecodeError),
     #[error("{0}")]
     Open(#[from] OpenError),
-    #[error("connection closed without a response; the other side may use gossip encryption")]
+    #[error(
+        "connection closed without a response; the other side may use gossip encryption, or be an agent of Consul"
+    )]
     Closed,
     #[error("unexpected kind of frame")]
     Kind,
@@ -226,6 +228,9 @@ async fn read_frame(
             n => filled += n,
         }
     }
+    if is_of_consul(&head) {
+        return Err(OpenError::Consul.into());
+    }
     let (kind, length) = decode_frame_head(&head)?;
     let mut payload = Vec::new();
     let read = stream.take(length as u64).read_to_end(&mut payload).await?;
@@ -290,6 +295,7 @@ async fn serve_one(
         }
     }
     let (request, key) = match (&shared.sealer, is_encrypted_stream(&first)) {
+        _ if is_of_consul(&first) => return Err(OpenError::Consul.into()),
         (None, true) => return Err(DecodeError::Encrypted.into()),
         (Some(sealer), false) if sealer.requires_encryption() => {
             return Err(OpenError::Plain.into());

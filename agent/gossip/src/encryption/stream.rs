@@ -44,11 +44,26 @@ impl Sealer {
         let read = stream.read_exact(&mut theirs).await;
         read.map_err(|error| match was_closed(&error) {
             true => io::Error::other(
-                "it closed the connection: it may have gossip encryption disabled, while this node has it enabled",
+                "it closed the connection: it may have gossip encryption disabled, while this node has it enabled, or be an agent of Consul",
             ),
             false => error,
         })?;
-        let keys = self.stream_keys(&own, &theirs);
+        let response = self.exchange(stream, &own, &theirs, frame).await;
+        // Consul's error message, encrypted or compressed. Random bytes may look the same, so it only explains a failure.
+        if response.is_err() && matches!(theirs, [10, 0, 0, ..] | [9, 0x82, 0xA4, ..]) {
+            return Err(io::Error::other(OpenError::Consul));
+        }
+        response
+    }
+
+    async fn exchange(
+        &self,
+        stream: &mut BoxStream,
+        own: &[u8; ID_BYTES],
+        theirs: &[u8; ID_BYTES],
+        frame: &[u8],
+    ) -> io::Result<Vec<u8>> {
+        let keys = self.stream_keys(own, theirs);
         let Some(key) = keys.first() else {
             return Err(io::Error::other("the keyring is empty"));
         };

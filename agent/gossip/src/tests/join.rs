@@ -168,6 +168,22 @@ async fn join_to_an_http_server_is_a_protocol_error() {
 }
 
 #[tokio::test]
+async fn join_to_an_agent_of_consul_says_so() {
+    let a = Peer::new("A").await;
+    let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = server.local_addr().unwrap().to_string();
+    let respond = async {
+        let (mut stream, _) = server.accept().await.unwrap();
+        let encrypted = [&[10, 0, 0, 0, 64][..], &[1; 64]].concat();
+        stream.write_all(&encrypted).await.unwrap();
+        stream
+    };
+    let (joined, _open) = tokio::join!(a.gossip.join(&address, 1), respond);
+    let error = joined.unwrap_err().to_string();
+    assert!(error.contains("looks like an agent of Consul"), "{error}");
+}
+
+#[tokio::test]
 async fn join_to_an_invalid_address_is_a_resolve_error() {
     let a = Peer::new("A").await;
     for address in ["name.invalid", "", "127.0.0.1:port"] {
