@@ -275,7 +275,18 @@ pub(super) fn binding_rule(fields: Value) -> Result<AclBindingRule, Refused> {
 
 /// The ACL tables; `None` if nobody has used them. Each Consul with ACLs enabled has an anonymous token, and nobody could
 /// manage a cluster that has only this one.
-pub(super) fn used(acl: ImportedAcl) -> Option<ImportedAcl> {
+pub(super) fn used(mut acl: ImportedAcl) -> Option<ImportedAcl> {
+    // Consul accepts the name of an auth method in any letter case, and the state links by its stored spelling.
+    let of_rules = acl.rules.iter_mut().map(|rule| &mut rule.auth_method);
+    for name in of_rules.chain(acl.tokens.iter_mut().map(|token| &mut token.auth_method)) {
+        if let Some(method) = acl
+            .methods
+            .iter()
+            .find(|method| method.name.eq_ignore_ascii_case(name))
+        {
+            name.clone_from(&method.name);
+        }
+    }
     let mut tokens = acl.tokens.iter();
     let is_used = tokens.any(|token| token.accessor != ANONYMOUS_ACCESSOR);
     is_used.then_some(acl)
