@@ -4,11 +4,11 @@
 //! remove services that they do not know. So nothing is ever written to an agent's node of the new side, and nothing is
 //! registered there with that check.
 //!
-//! With [`CatalogScope::All`] a node `web1` of an old agent is registered as `web1-migrated`, without its id. A new agent on
-//! the same host may have the same name, and even the same id, while part of the applications still use the old agent.
-//! What a new agent has itself is not registered a second time.
+//! With [`CatalogScope::All`] a node `web1` of an old agent is registered under its name, for DNS and ACL rules, but without
+//! its id, so that a new agent on the same host can take the name. The services which that agent lacks are then registered
+//! on `web1-migrated`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
@@ -31,9 +31,9 @@ pub enum CatalogScope {
 const SERF_HEALTH: &str = "serfHealth";
 /// The same result on a copied node.
 const COPIED_HEALTH: &str = "migrated-serfHealth";
-/// Follows the name of an agent's node in the new cluster.
+/// Follows the name of an agent's node, if another node of the new cluster has that name.
 const SUFFIX: &str = "-migrated";
-/// Metadata of such a node: its name in the old cluster.
+/// Metadata of the copy of an agent's node: its name in the old cluster.
 const ORIGIN: &str = "migrated-from-node";
 /// Id and name of the service whose instances are the servers.
 const SERVERS: &str = "consul";
@@ -63,6 +63,34 @@ impl<'a> NodeRow<'a> {
         self.checks.iter().any(|check| is_serf_health(check))
     }
 
+    fn is_copy(&self) -> bool {
+        !self.is_agent() && self.node["Meta"].get(ORIGIN).is_some()
+    }
+
+    /// The state of an instance, from its own checks and those of its node.
+    fn state(&self, service: &Value) -> State {
+        let ids = ["", text(service, "ID")];
+        let checks = self
+            .checks
+            .iter()
+            .filter(|check| ids.contains(&text(check, "ServiceID")));
+        let states = checks
+            .filter(|check| check["Status"] == "critical")
+            .map(|check| {
+                let id = text(check, "CheckID");
+                if id == "_node_maintenance" || id.starts_with("_service_maintenance:") {
+                    State::Maintenance
+                } else if text(check, "Output").is_empty()
+                    && (check["Type"] != "ttl" || check["CreateIndex"] == check["ModifyIndex"])
+                {
+                    State::Unchecked
+                } else {
+                    State::Failing
+                }
+            });
+        states.max().unwrap_or(State::Serving)
+    }
+
     /// Where an instance can be reached.
     fn endpoint(&self, service: &Value) -> (String, String, String) {
         let address = match text(service, "Address") {
@@ -75,6 +103,16 @@ impl<'a> NodeRow<'a> {
     }
 }
 
+/// Why an instance gets traffic or not.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum State {
+    Serving,
+    /// A check has had no result yet. Only a TTL check can fail without output.
+    Unchecked,
+    Failing,
+    Maintenance,
+}
+
 /// Whether this check shows that its node has an agent.
 pub(crate) fn is_serf_health(check: &Value) -> bool {
     text(check, "CheckID") == SERF_HEALTH
@@ -84,31 +122,43 @@ pub(crate) fn is_serf_health(check: &Value) -> bool {
 #[derive(Default)]
 struct Agents {
     nodes: BTreeSet<String>,
+    /// The names of all nodes but copies. A node of an agent may lack its `serfHealth` for a moment.
+    taken: BTreeSet<String>,
     /// Node and service id.
-    services: BTreeSet<(String, String)>,
-    endpoints: BTreeSet<(String, String, String)>,
+    services: BTreeMap<(String, String), State>,
+    endpoints: BTreeMap<(String, String, String), State>,
 }
 
 impl Agents {
     fn of(rows: &[NodeRow<'_>]) -> Self {
         let mut agents = Self::default();
+        let others = rows.iter().filter(|row| !row.is_copy());
+        agents
+            .taken
+            .extend(others.map(|row| row.name.to_lowercase()));
         for row in rows.iter().filter(|row| row.is_agent()) {
             let node = row.name.to_lowercase();
             for service in &row.services {
                 let id = text(service, "ID").to_owned();
-                agents.services.insert((node.clone(), id));
-                agents.endpoints.insert(row.endpoint(service));
+                agents
+                    .services
+                    .insert((node.clone(), id), row.state(service));
+                agents
+                    .endpoints
+                    .insert(row.endpoint(service), row.state(service));
             }
             agents.nodes.insert(node);
         }
         agents
     }
 
-    /// Whether an instance has moved to an agent of the new side.
-    fn has(&self, row: &NodeRow<'_>, service: &Value) -> bool {
+    /// The state of an instance on the agent of the new side that it has moved to.
+    fn state(&self, row: &NodeRow<'_>, service: &Value) -> Option<State> {
         let id = text(service, "ID").to_owned();
-        self.services.contains(&(row.name.to_lowercase(), id))
-            || self.endpoints.contains(&row.endpoint(service))
+        let state = self.services.get(&(row.name.to_lowercase(), id));
+        state
+            .or_else(|| self.endpoints.get(&row.endpoint(service)))
+            .copied()
     }
 }
 
@@ -128,6 +178,9 @@ pub(crate) fn inventories(
                 wanted.leave_out(row.name, reason);
             }
             (true, CatalogScope::All) => add_of_agent(&mut wanted, &row, &agents),
+            (false, _) if row.is_copy() => {
+                wanted.leave_out(row.name, "a copy of an agent's node from another migration")
+            }
             (false, _) if agents.nodes.contains(&row.name.to_lowercase()) => {
                 wanted.leave_out(row.name, "an agent of the new cluster has this name");
             }
@@ -139,8 +192,7 @@ pub(crate) fn inventories(
     }
     let mut present = Inventory::default();
     for row in new.iter().filter(|row| !row.is_agent()) {
-        let is_copy = row.node["Meta"].get(ORIGIN).is_some();
-        let owner = match is_copy && scope == CatalogScope::All {
+        let owner = match row.is_copy() && scope == CatalogScope::All {
             true => Owner::Migration,
             false => Owner::External,
         };
@@ -172,14 +224,26 @@ fn usable_services<'a>(inventory: &mut Inventory, row: &NodeRow<'a>) -> Vec<&'a 
     services
 }
 
-/// Adds a node of an old agent under another name, if it has services that have not moved yet.
+/// Adds a node of an old agent with the services that have not moved yet.
 fn add_of_agent(inventory: &mut Inventory, row: &NodeRow<'_>, agents: &Agents) {
     let mut services = usable_services(inventory, row);
-    services.retain(|service| text(service, "ID") != SERVERS && !agents.has(row, service));
-    if services.is_empty() {
+    services.retain(|service| match (row.state(service), agents.state(row, service)) {
+        _ if text(service, "ID") == SERVERS => false,
+        (_, None) | (State::Serving, Some(State::Unchecked)) => true,
+        (State::Maintenance, Some(State::Serving)) => {
+            let reason = "it is in maintenance only on its old agent: run 'agent maint -enable' on the new one, or end it on the old one";
+            inventory.fail(service_name(row.name, text(service, "ID")), reason);
+            false
+        }
+        _ => false,
+    });
+    let name = if !agents.taken.contains(&row.name.to_lowercase()) {
+        row.name.to_owned()
+    } else if services.is_empty() {
         return;
-    }
-    let name = format!("{}{SUFFIX}", row.name);
+    } else {
+        format!("{}{SUFFIX}", row.name)
+    };
     let mut node = row.node.clone();
     if let Value::Object(fields) = &mut node {
         fields.remove("ID");

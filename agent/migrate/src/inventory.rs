@@ -1,6 +1,6 @@
 //! Turns the API's answers about ACLs, config entries and prepared queries into objects that can be compared. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
@@ -47,10 +47,7 @@ fn inventory(kind: Kind, rows: &[Value]) -> Inventory {
         match kind {
             Kind::Policies => named(&mut inventory, row),
             Kind::Roles => named(&mut inventory, with_links_by_name(row)),
-            Kind::AuthMethods => {
-                let name = text(&row, "Name").to_owned();
-                add(&mut inventory, name.clone(), row, name);
-            }
+            Kind::AuthMethods => auth_method(&mut inventory, row),
             Kind::BindingRules => binding_rule(&mut inventory, row),
             Kind::Tokens => token(&mut inventory, with_links_by_name(row)),
             Kind::ConfigEntries | Kind::Intentions => config_entry(&mut inventory, kind, row),
@@ -115,6 +112,17 @@ fn with_links_by_name(mut row: Value) -> Value {
         }
     }
     row
+}
+
+/// An auth method, without the defaults that only some versions show.
+fn auth_method(inventory: &mut Inventory, mut row: Value) {
+    for (field, default) in [("MaxTokenTTL", "0s"), ("TokenLocality", "local")] {
+        if row[field] == default {
+            take(&mut row, field);
+        }
+    }
+    let name = text(&row, "Name").to_owned();
+    add(inventory, name.clone(), row, name);
 }
 
 /// A binding rule has no name: its name says what it does.
@@ -189,6 +197,30 @@ fn settle_secrets(old: &mut Inventory, new: &Inventory) {
         } else {
             old.objects.insert(accessor, object);
         }
+    }
+}
+
+/// Marks the tokens of the new side for deletion whose secret the old side does not accept, also those of logins. `own` is
+/// the token that writes to the new side.
+pub(crate) fn prune_tokens(
+    old: &mut Inventory,
+    new: &mut Inventory,
+    old_rows: &[Value],
+    new_rows: &[Value],
+    own: &Value,
+) {
+    let valid: BTreeSet<&str> = old_rows.iter().map(|row| text(row, "SecretID")).collect();
+    for row in new_rows
+        .iter()
+        .filter(|row| !valid.contains(text(row, "SecretID")))
+    {
+        let accessor = text(row, "AccessorID");
+        if accessor == text(own, "AccessorID") {
+            old.fail(accessor, "only the new cluster has it, and this command uses it: run it with another management token");
+            continue;
+        }
+        let token = new.objects.entry(accessor.to_owned()).or_default();
+        (token.id, token.is_maintained) = (accessor.to_owned(), true);
     }
 }
 

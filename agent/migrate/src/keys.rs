@@ -8,8 +8,10 @@ use serde::de::DeserializeOwned;
 
 use crate::request::Request;
 use crate::side::{ReadOnly, Refusal, Target};
-use crate::{Error, Kind, Names, Observer, Omission, Side, Tally};
-use pair::{Batch, Copied, Pair, addressable_part, batches, compare, path, printable_part};
+use crate::{Error, Kind, Names, Observer, Omission, Side, Tally, sessions};
+use pair::{
+    Batch, Copied, Pair, addressable_part, batches, compare, deletions, path, printable_part,
+};
 use pieces::{Piece, pieces};
 
 pub(crate) mod pair;
@@ -25,6 +27,10 @@ const PIECES_AT_ONCE: usize = 4;
 const BATCHES_AT_ONCE: usize = 4;
 /// How many small requests are sent at once.
 const LOOKS_AT_ONCE: usize = 16;
+/// How often a key is read whose sessions end before they can be looked up.
+const SESSION_LOOKS_MAX: usize = 5;
+/// The mark of a key that has no copy.
+const NOT_COPIED: u64 = 0;
 
 /// The key/value stores of both sides, below a prefix.
 pub(crate) struct Keys<'a> {
@@ -33,6 +39,8 @@ pub(crate) struct Keys<'a> {
     pub(crate) prefix: &'a str,
     /// Whether changes are copied later. Only then are marks kept, because they need memory for every key.
     pub(crate) is_followed: bool,
+    pub(crate) prunes: bool,
+    pub(crate) is_preview: bool,
     pub(crate) observer: &'a dyn Observer,
 }
 
@@ -83,7 +91,7 @@ struct Visited {
 }
 
 impl Keys<'_> {
-    /// Compares both sides. Values are read only where both have a key.
+    /// Compares both sides. Before a copy, values are read only where both have a key.
     pub(crate) async fn plan(&self) -> Result<(Tally, Plan), Error> {
         let (old, index) = list(self.old, self.prefix).await?;
         let (new, _) = list(self.new.reader(), self.prefix).await?;
@@ -97,8 +105,9 @@ impl Keys<'_> {
             is_plan: true,
             ..Tally::default()
         };
-        let is_shared =
-            |piece: &Piece| has_keys_of(&plan.new, piece.name(&plan.old), piece.is_tree());
+        let is_shared = |piece: &Piece| {
+            self.is_preview || has_keys_of(&plan.new, piece.name(&plan.old), piece.is_tree())
+        };
         let (shared, absent): (Vec<_>, Vec<_>) = pieces(&plan.old, PIECE_KEYS_MAX)
             .into_iter()
             .partition(is_shared);
@@ -120,7 +129,7 @@ impl Keys<'_> {
             tally.append(visited.tally);
         }
         drop(visits);
-        tally.only_new = missing(&plan.new, &plan.old);
+        self.count_surplus(&mut tally, &plan.new, &plan.old);
         (plan.open, plan.done, plan.marks) = (open, done, marks);
         Ok((tally, plan))
     }
@@ -135,9 +144,29 @@ impl Keys<'_> {
             marks.extend(visited.marks);
         }
         drop(visits);
-        tally.only_new = missing(&plan.new, &plan.old);
+        if self.prunes {
+            let surplus: Vec<_> = plan
+                .new
+                .iter()
+                .filter(|key| plan.old.binary_search(key).is_err())
+                .collect();
+            for request in deletions(&surplus) {
+                self.new.send(&request).await?;
+            }
+        }
+        self.count_surplus(&mut tally, &plan.new, &plan.old);
         let index = plan.index;
         Ok((tally, LastCopy { marks, index }))
+    }
+
+    /// Counts the keys that only the new side has.
+    fn count_surplus(&self, tally: &mut Tally, new: &[String], old: &[String]) {
+        let names = if self.prunes {
+            &mut tally.deleted
+        } else {
+            &mut tally.only_new
+        };
+        names.append(missing(new, old));
     }
 
     /// Copies what the old side has changed since the last copy. With `is_complete` every value is read again.
@@ -265,6 +294,23 @@ impl Keys<'_> {
                 }
             };
             tally.locked += old.iter().filter(|pair| pair.session.is_some()).count();
+            let (old, ephemeral) = self.split_ephemeral(old, tally).await?;
+            let outdated = |key: &String| {
+                let there = new
+                    .iter()
+                    .find(|pair| pair.key == *key && pair.session.is_none());
+                let mark = there
+                    .map(Pair::mark)
+                    .or_else(|| copied?.get(key).copied())?;
+                (mark != NOT_COPIED).then(|| (key.clone(), mark))
+            };
+            let outdated: Copied = ephemeral.iter().filter_map(outdated).collect();
+            let names: Vec<String> = outdated.keys().cloned().collect();
+            match task {
+                Task::Compare => tally.deleted.extend(names.iter().map(String::as_str)),
+                Task::Write => tally.append(self.delete(&names, &outdated).await?),
+            }
+            marks.extend(ephemeral.into_iter().map(|key| (key, NOT_COPIED)));
             let differences = compare(old, &new, copied);
             tally.same += differences.same.len();
             marks.extend(differences.same);
@@ -284,6 +330,51 @@ impl Keys<'_> {
             visited.marks = Vec::new();
         }
         Ok(visited)
+    }
+
+    /// Separates the entries to copy from the keys that end with their session. A copy of those would stay for ever.
+    async fn split_ephemeral(
+        &self,
+        pairs: Vec<Pair>,
+        tally: &mut Tally,
+    ) -> Result<(Vec<Pair>, Vec<String>), Error> {
+        let (mut lasting, mut ephemeral) = (Vec::new(), Vec::new());
+        'pairs: for mut pair in pairs {
+            for _ in 0..SESSION_LOOKS_MAX {
+                let ends = match &pair.session {
+                    Some(session) => sessions::deletes_keys(self.old, session).await,
+                    None => Ok(Some(false)),
+                };
+                match ends {
+                    Ok(Some(false)) => lasting.push(pair),
+                    Ok(Some(true)) => {
+                        let reason =
+                            "it is deleted when its session ends, and sessions are not copied";
+                        tally.left_out.push(Omission {
+                            name: pair.key.clone(),
+                            reason: reason.to_owned(),
+                        });
+                        ephemeral.push(pair.key);
+                    }
+                    // The session has just ended, and has released or deleted the key.
+                    Ok(None) => {
+                        let path = path(&pair.key);
+                        if let Some(current) =
+                            rows(self.old, &path, self.old.get(&path).await?)?.0.pop()
+                        {
+                            pair = current;
+                            continue;
+                        }
+                    }
+                    Err(Error::Filtered { .. }) => break,
+                    Err(error) => return Err(error),
+                }
+                continue 'pairs;
+            }
+            self.observer.note(&format!("Warning: the session of key {} cannot be read without session:read. If it deletes its keys, the copy will outlive it", pair.key));
+            lasting.push(pair);
+        }
+        Ok((lasting, ephemeral))
     }
 
     /// Writes entries, and returns the marks of those that the new side has now.
@@ -377,7 +468,9 @@ impl Keys<'_> {
             )));
         }
         let (pairs, _): (Vec<Pair>, u64) = self.new.reader().decode(&path, response)?;
-        let copy = pairs.first().filter(|pair| Some(&pair.mark()) == mark);
+        let copy = pairs
+            .first()
+            .filter(|pair| Some(&pair.mark()) == mark && pair.session.is_none());
         let Some(copy) = copy else {
             return Ok(Ok(false));
         };
@@ -500,6 +593,8 @@ mod tests {
             new: &Target::new(client(&new), Arc::new(SeededRandom::new(2))),
             prefix: "",
             is_followed: false,
+            prunes: false,
+            is_preview: false,
             observer: &Silent,
         };
         let (_, plan) = keys.plan().await.expect("both sides answer");

@@ -6,6 +6,7 @@
 
 mod catalog;
 mod compare;
+mod continuity;
 mod inventory;
 mod keys;
 mod kind;
@@ -17,6 +18,7 @@ mod read;
 mod report;
 mod request;
 mod retry;
+mod sessions;
 mod side;
 mod tally;
 mod wildcards;

@@ -11,10 +11,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::catalog::CatalogScope;
 use crate::keys::{self, Keys};
 use crate::objects::{self, Objects};
-use crate::preflight;
 use crate::read::{is_unknown_kind, list_path};
 use crate::side::{ReadOnly, Target};
-use crate::{Error, Kind, Observer, Tallies, Tally};
+use crate::{Error, Kind, Observer, Tallies, Tally, continuity, preflight, sessions};
 
 /// Shortest time between two updates.
 const UPDATE_PAUSE: Duration = Duration::from_secs(1);
@@ -39,6 +38,10 @@ pub struct Options {
     pub scope: CatalogScope,
     /// Whether [`Migration::follow`] comes after the copy.
     pub follows: bool,
+    /// Whether what only the new side has is deleted.
+    pub prunes: bool,
+    /// Whether nothing comes after [`Migration::plan`], which then has to read all keys itself.
+    pub is_preview: bool,
     /// For [`Migration::plan`].
     pub validate: Validate,
 }
@@ -75,6 +78,17 @@ impl<'a> Migration<'a> {
     pub async fn plan(&mut self) -> Result<Tallies, Error> {
         let kinds = preflight::check(&self.old, self.new.reader(), &self.options.kinds).await?;
         self.options.kinds = kinds;
+        if self.options.kinds.contains(&Kind::Intentions)
+            && let Some(warning) = continuity::ca_warning(&self.old, self.new.reader()).await
+        {
+            self.observer.note(warning);
+        }
+        if self.ends_sessions() {
+            let count = sessions::list(self.new.reader()).await?.len();
+            self.observer.note(&format!(
+                "Sessions to end in the new cluster, with their locks: {count}"
+            ));
+        }
         let mut tallies = Tallies::new();
         for kind in self.options.kinds.clone() {
             let tally = match kind {
@@ -95,6 +109,12 @@ impl<'a> Migration<'a> {
     /// # Errors
     /// What ended the copy. It can be started again, and continues.
     pub async fn copy(&mut self) -> Result<Tallies, Error> {
+        self.raise_indexes().await;
+        if self.ends_sessions() {
+            sessions::destroy_all(&self.new).await?;
+            // Keys may have ended with them.
+            self.key_plan = None;
+        }
         let mut tallies = Tallies::new();
         for kind in self.options.kinds.clone() {
             let tally = if kind == Kind::Keys {
@@ -148,12 +168,30 @@ impl<'a> Migration<'a> {
             }
         }
         self.observer.note("Comparing everything once more");
+        self.raise_indexes().await;
         let mut tallies = Tallies::new();
         for kind in self.options.kinds.clone() {
             let tally = self.update(kind, true).await?;
             tallies.push((kind, tally));
         }
         Ok(tallies)
+    }
+
+    /// Whether the sessions of the new side end. Their holders may have released the locks on the other side long ago.
+    fn ends_sessions(&self) -> bool {
+        let Options {
+            prunes,
+            kinds,
+            prefix,
+            ..
+        } = &self.options;
+        *prunes && kinds.contains(&Kind::Keys) && prefix.is_empty()
+    }
+
+    async fn raise_indexes(&self) {
+        if let Some(warning) = continuity::raise_indexes(&self.old, &self.new).await {
+            self.observer.note(&warning);
+        }
     }
 
     async fn update_and_tell(&mut self, kind: Kind) -> Result<(), Error> {
@@ -192,6 +230,8 @@ impl<'a> Migration<'a> {
             new: &self.new,
             prefix: &self.options.prefix,
             is_followed: self.options.follows,
+            prunes: self.options.prunes,
+            is_preview: self.options.is_preview,
             observer: self.observer,
         }
     }
@@ -202,6 +242,10 @@ impl<'a> Migration<'a> {
             new: &self.new,
             kind,
             scope: self.options.scope,
+            prunes: self.options.prunes,
+            follows_agents_only: self.options.follows
+                && self.options.scope == CatalogScope::All
+                && self.options.kinds == [Kind::Nodes],
             validate: self.options.validate,
             observer: self.observer,
         }
@@ -236,6 +280,7 @@ impl<'a> Migration<'a> {
                     // A service that moved to a new agent is no longer copied.
                     if self.options.scope == CatalogScope::All {
                         watch(self.new.reader(), kind, "/v1/catalog/services");
+                        watch(self.new.reader(), kind, "/v1/health/state/any");
                     }
                 }
                 _ => watch(&self.old, kind, list_path(kind)),

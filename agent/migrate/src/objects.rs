@@ -24,6 +24,9 @@ pub(crate) struct Objects<'a> {
     pub(crate) new: &'a Target,
     pub(crate) kind: Kind,
     pub(crate) scope: CatalogScope,
+    pub(crate) prunes: bool,
+    /// Whether the writers have moved, so that the external services of the new side are the newer ones.
+    pub(crate) follows_agents_only: bool,
     pub(crate) observer: &'a dyn Observer,
     pub(crate) validate: Validate,
 }
@@ -57,7 +60,7 @@ impl Objects<'_> {
                 self.observer.note(&warning);
             }
         }
-        let comparison = compare(None, &old, &new);
+        let comparison = compare(self.earlier_copy(&old, &new), &old, &new);
         let mut planned = Tally {
             is_plan: true,
             ..Tally::default()
@@ -83,12 +86,18 @@ impl Objects<'_> {
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         let mut written = Tally::default();
         let mut refused_before = usize::MAX;
+        let mut earlier = None;
         loop {
             let new = list(self.new.reader(), self.kind, self.scope).await?;
             let (mut old, new) = self.inventories(&listing, &new).await?;
             let restored = last.filter(|last| listing.index < last.index);
             let restored = restored.map(|last| last.without_lost(&old));
             let copied = restored.as_ref().or(last.map(|last| &last.inventory));
+            let copied = copied.or_else(|| {
+                earlier
+                    .get_or_insert_with(|| self.earlier_copy(&old, &new).cloned())
+                    .as_ref()
+            });
             let comparison = compare(copied, &old, &new);
             let refused = self.write(&comparison, &old, &mut written).await;
             let outage = refused.iter().find(|(_, refusal)| refusal.is_outage);
@@ -114,20 +123,45 @@ impl Objects<'_> {
         }
     }
 
+    /// What counts as copied before this process began. The new side's changes of it are kept.
+    fn earlier_copy<'i>(&self, old: &'i Inventory, new: &Inventory) -> Option<&'i Inventory> {
+        let is_copied = |name| new.objects.contains_key(name);
+        (self.follows_agents_only && old.objects.keys().any(is_copied)).then_some(old)
+    }
+
     async fn inventories(
         &self,
         old: &Listing,
         new: &Listing,
     ) -> Result<(Inventory, Inventory), Error> {
-        let (mut old, new) = match self.kind {
-            Kind::Nodes => catalog::inventories(self.scope, &old.rows, &new.rows),
-            kind => inventory::inventories(kind, &old.rows, &new.rows),
+        let (old_rows, new_rows) = (&old.rows, &new.rows);
+        let (mut old, mut new) = match self.kind {
+            Kind::Nodes => catalog::inventories(self.scope, old_rows, new_rows),
+            kind => inventory::inventories(kind, old_rows, new_rows),
         };
         if self.kind == Kind::Tokens {
             inventory::leave_out_expiring(&mut old, &new, jiff::Timestamp::now());
         }
-        if self.kind == Kind::Intentions && !old.objects.is_empty() && self.new.is_consul().await? {
+        if self.kind == Kind::Intentions
+            && !old.objects.is_empty()
+            && self.new.reader().is_consul().await?
+        {
             inventory::strip_intention_ids(&mut old);
+            // On the way back, unchanged intentions keep the IDs that they have in Consul.
+            if self.prunes {
+                inventory::strip_intention_ids(&mut new);
+                old.impossible.clear();
+            }
+        }
+        if self.prunes && self.kind == Kind::Tokens {
+            let (own, _) = self.new.reader().json("/v1/acl/token/self").await?;
+            inventory::prune_tokens(&mut old, &mut new, old_rows, new_rows, &own);
+        } else if self.prunes {
+            for (name, object) in &mut new.objects {
+                // What this agent refuses has never moved, so nobody has deleted it.
+                object.is_maintained = old.left_out.iter().all(|one| one.name != *name)
+                    && (self.validate)(self.kind, &object.value).is_none();
+            }
         }
         Ok((old, new))
     }

@@ -44,6 +44,8 @@ pub(crate) async fn check(
         && of_old
             .iter()
             .any(|server| of_new.iter().any(|other| is_same_server(server, other)))
+        // After a takeover, both products know the same servers.
+        && old.is_consul().await? == new.is_consul().await?
     {
         return Err(Error::SameCluster);
     }
@@ -159,7 +161,9 @@ mod tests {
 
     #[tokio::test]
     async fn cluster_is_not_copied_to_itself() {
-        let same = checked(&[OFF, SERVERS], &[OFF, SERVERS]).await;
+        let (own, consul) = ([OFF, SERVERS, (200, "")], [OFF, SERVERS, (404, "")]);
+        assert!(checked(&own, &consul).await.is_ok());
+        let same = checked(&own, &own).await;
         assert!(matches!(same, Err(Error::SameCluster)));
     }
 

@@ -174,13 +174,17 @@ async fn with_everything_on_them(
     });
     let whole = |(node, checks): (Value, Vec<Value>)| async move {
         let is_agent = checks.iter().any(is_serf_health);
-        let services = match is_agent && scope == CatalogScope::External {
-            true => Some(Map::new()),
-            false => services_of(side, text(&node, "Node")).await?,
-        };
-        let row =
-            services.map(|services| json!({"Node": node, "Services": services, "Checks": checks}));
-        Ok::<_, Error>(row)
+        if is_agent && scope == CatalogScope::External {
+            return Ok(Some(json!({"Node": node, "Checks": checks})));
+        }
+        // The node as it is now: an agent may have taken it over since the list. If it is gone, so are its checks, and
+        // that of an agent would look like an external one.
+        let path = format!("/v1/catalog/node/{}", escape_path(text(&node, "Node")));
+        let (mut row, _): (Option<Map<String, Value>>, u64) = side.json(&path).await?;
+        if let Some(row) = &mut row {
+            row.insert("Checks".to_owned(), checks.into());
+        }
+        Ok::<_, Error>(row.map(Value::Object))
     };
     let nodes: Vec<_> = nodes.collect();
     let rows = stream::iter(nodes)
@@ -189,18 +193,6 @@ async fn with_everything_on_them(
     rows.try_filter_map(|row| async move { Ok(row) })
         .try_collect()
         .await
-}
-
-/// The services of a node by id; `None` if the node is gone. Without its checks, that of an agent would look like an
-/// external one.
-async fn services_of(side: &ReadOnly, node: &str) -> Result<Option<Map<String, Value>>, Error> {
-    let path = format!("/v1/catalog/node/{}", escape_path(node));
-    let (mut found, _): (Value, u64) = side.json(&path).await?;
-    let services = found.get_mut("Services").map(Value::take);
-    Ok(services.map(|services| match services {
-        Value::Object(services) => services,
-        _ => Map::new(),
-    }))
 }
 
 #[cfg(test)]

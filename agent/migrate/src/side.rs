@@ -62,6 +62,17 @@ impl ReadOnly {
         self.get_within(path, OUTAGE_TIME_MAX).await
     }
 
+    /// An answer of any status, without retries.
+    pub(crate) async fn get_once(&self, path: &str) -> Result<Response, Error> {
+        let response = self.client.get(path).await;
+        response.map_err(|source| self.failed(path, source))
+    }
+
+    /// Whether the agent is Consul's, which lacks this endpoint.
+    pub(crate) async fn is_consul(&self) -> Result<bool, Error> {
+        Ok(self.get_once("/v1/agent/ready").await?.status == StatusCode::NOT_FOUND)
+    }
+
     /// As [`ReadOnly::get`], with another limit for outages.
     pub(crate) async fn get_within(
         &self,
@@ -180,14 +191,6 @@ impl Target {
     /// The same cluster, for reading.
     pub(crate) fn reader(&self) -> &ReadOnly {
         &self.reader
-    }
-
-    /// Whether the agent is Consul's, which lacks this endpoint.
-    pub(crate) async fn is_consul(&self) -> Result<bool, Error> {
-        let path = "/v1/agent/ready";
-        let response = self.client.get(path).await;
-        let response = response.map_err(|source| self.reader.failed(path, source))?;
-        Ok(response.status == StatusCode::NOT_FOUND)
     }
 
     /// Sends a write, again and again during an outage if that is safe.

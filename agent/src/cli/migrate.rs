@@ -25,8 +25,8 @@ mod validate;
 const HELP: &str = "Kinds: policies, roles, auth-methods, binding-rules, tokens, config-entries, \
 intentions, queries, nodes, keys.\n\n\
 The command first prints what it will write. It can be run again, and writes only what still \
-differs; in a conflict, the old cluster wins. Nothing that only the new cluster has is deleted. \
-Sessions, locks, peerings and the CA are not copied. Tokens, prepared queries and intentions keep \
+differs; in a conflict, the old cluster wins. Without -prune, nothing that only the new cluster has \
+is deleted. Sessions, locks, keys that end with their session, peerings and the CA are not copied. Tokens, prepared queries and intentions keep \
 their IDs. Policies, roles and binding rules get new IDs and keep their names. Built-in policies \
 exist in every cluster. The anonymous token gets the permissions that it has in the old one. The \
 replication token is copied like any other. Tokens created by a login are skipped. Names of \
@@ -34,10 +34,11 @@ datacenters in policies and queries stay as they are.\n\n\
 With -follow, a change in the old cluster replaces what the new one has. Deletions are copied \
 too, unless the object was changed in the new cluster. Ctrl-C or SIGTERM stops it after a final \
 comparison; a second signal stops it immediately.\n\n\
-With -catalog=all, a node web1 of an old agent is registered as web1-migrated, and kept current \
-by -follow. A service that an agent of the new cluster registers under the same node name and ID, \
-or with the same address and port, replaces the copy. Run the command once more when all services \
-have moved: it deregisters the rest.\n\n\
+With -catalog=all, the nodes of old agents are registered too, and kept current by -follow. Once \
+an agent of the new cluster has the name web1, the services that it lacks are on web1-migrated. A \
+service that it registers with the same ID, or any agent with the same address and port, replaces \
+the copy. With -follow -catalog=all -only=nodes, external services that were copied before keep \
+what the new cluster has, until they change in the old one.\n\n\
 The variables CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN and so on apply to the new cluster. The exit \
 code is 0 if everything was copied or skipped intentionally, with -dry-run if nothing is known to \
 fail, and with -verify if nothing differs.";
@@ -101,6 +102,9 @@ struct Flags {
     /// Compare both clusters, print what differs, and write nothing; the exit code is 1 if anything differs
     #[arg(long)]
     verify: Option<bool>,
+    /// Also delete what only the cluster at -to has; if all keys are copied, end its sessions too. For the way back
+    #[arg(long)]
+    prune: Option<bool>,
     /// Nodes to copy: external for those that no agent manages, or all
     #[arg(long, default_value = "external")]
     catalog: String,
@@ -167,7 +171,7 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     if matches!(mode, Mode::DryRun | Mode::Verify) {
         let text = match is_json {
             true => summary::json(&plan),
-            false => summary::plan(&plan, mode == Mode::Verify),
+            false => summary::plan(&plan, mode == Mode::Verify || flags::on(flags.prune)),
         };
         out.write_all(text.as_bytes())?;
         let differs = mode == Mode::Verify && plan.iter().any(|(_, tally)| summary::differs(tally));
@@ -297,11 +301,18 @@ impl Flags {
                 return Err(Failure::Usage(text));
             }
         };
+        if flags::on(self.prune) && flags::on(self.follow) {
+            return Err(Failure::Usage(
+                "-prune cannot be combined with -follow".to_owned(),
+            ));
+        }
         Ok(Options {
             kinds,
             prefix: self.prefix.clone(),
             scope,
             follows: flags::on(self.follow),
+            prunes: flags::on(self.prune),
+            is_preview: flags::on(self.dry_run) || flags::on(self.verify),
             validate: validate::refusal,
         })
     }

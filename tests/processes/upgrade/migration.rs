@@ -266,7 +266,7 @@ fn services_of_old_agents_are_found_until_they_have_moved() {
     let service = json!({"Name": "web", "ID": "web-1", "Port": 80});
     send(old.http(), "PUT", "/v1/agent/service/register", &service);
     let mut process = follow(&cluster, &["-catalog=all"]);
-    wait_for_nodes(&["D-migrated"]);
+    wait_for_nodes(&["D"]);
 
     // The application moves to the agent of the new side, which has the same address in the catalog.
     let moved = json!({"Name": "web", "ID": "web-1", "Port": 80, "Address": old.ip.to_string()});
@@ -275,6 +275,71 @@ fn services_of_old_agents_are_found_until_they_have_moved() {
     process.signal(Signal::INT);
     assert_eq!(process.wait().code(), Some(0), "{}", process.stderr());
     wait_for_nodes(&["E"]);
+}
+
+/// Locks a key with a new session.
+fn lock(agent: &Agent, key: &str, behavior: &str) {
+    let session = eventually("a session", || {
+        let body = json!({"Behavior": behavior}).to_string();
+        let reply = agent
+            .http()
+            .put("/v1/session/create", body)
+            .expect("an answer");
+        (reply.status == 200)
+            .then(|| reply.json())
+            .ok_or(reply.status)
+    });
+    let id = session["ID"].as_str().expect("an ID");
+    agent.put(&format!("/v1/kv/{key}?acquire={id}"), "1");
+}
+
+#[test]
+fn no_key_outlives_its_session_and_the_way_back_carries_deletions() {
+    let cluster = two_clusters(&[]);
+    let (old, new) = (&cluster["D"], &cluster["E"]);
+    lock(old, "leader", "delete");
+    migrate(&cluster, &["-verify"]).success();
+    lock(old, "released", "release");
+    new.put("/v1/kv/leader", "an earlier copy");
+    let copied = migrate(&cluster, &[]).success();
+    assert!(copied.contains("Left out: keys leader"), "{copied}");
+    assert_eq!(new.json("/v1/kv/?keys"), json!(["released"]));
+    assert!(new.get("/v1/kv/released").index() > old.get("/v1/kv/released").index() + 1000);
+
+    lock(new, "released", "delete");
+    new.put("/v1/kv/revoked", "1");
+    send(
+        new.http(),
+        "PUT",
+        "/v1/config",
+        &json!({"Kind": "service-defaults", "Name": "web"}),
+    );
+    let preview = migrate(&cluster, &["-prune", "-dry-run"]).success();
+    assert!(
+        preview.contains("keys: no longer in the old cluster: revoked"),
+        "{preview}"
+    );
+    assert_eq!(migrate(&cluster, &["-prune", "-verify"]).code, Some(1));
+    migrate(&cluster, &["-prune"]).success();
+    assert_eq!(new.json("/v1/kv/?keys"), json!(["released"]));
+    for path in ["/v1/session/list", "/v1/config/service-defaults"] {
+        assert_eq!(new.json(path), json!([]), "{path}");
+    }
+
+    // The writers have moved.
+    for (side, address) in [(old, "127.0.0.8"), (new, "127.0.0.9")] {
+        send(
+            side.http(),
+            "PUT",
+            "/v1/catalog/register",
+            &json!({"Node": "db", "Address": address}),
+        );
+    }
+    let _following = follow(&cluster, &["-catalog=all", "-only=nodes"]);
+    assert_eq!(
+        new.json("/v1/catalog/node/db")["Node"]["Address"],
+        "127.0.0.9"
+    );
 }
 
 const MANAGEMENT_TOKEN: &str = "3a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";

@@ -65,31 +65,33 @@ fn copy_of_an_external_node_is_the_same() {
 }
 
 #[test]
-fn services_of_agents_are_registered_on_a_node_that_no_new_agent_can_have() {
+fn nodes_of_agents_keep_their_names() {
     let old = [
         agent("web1", &[("consul", 8300), ("web", 80)]),
         agent("server", &[("consul", 8300)]),
     ];
     let (old, _) = inventories(CatalogScope::All, &old, &[]);
     let wanted = [
-        "check migrated-serfHealth on web1-migrated",
-        "node web1-migrated",
-        "service web on web1-migrated",
+        "check migrated-serfHealth on server",
+        "check migrated-serfHealth on web1",
+        "node server",
+        "node web1",
+        "service web on web1",
     ];
     assert_eq!(names(&old), wanted);
-    let node = &old.objects["node web1-migrated"].value;
+    let node = &old.objects["node web1"].value;
     assert_eq!(node.get("ID"), None);
     assert_eq!(
         node["NodeMeta"],
         json!({"rack": "1", "migrated-from-node": "web1"})
     );
-    let check = &old.objects["check migrated-serfHealth on web1-migrated"].value["Check"];
+    let check = &old.objects["check migrated-serfHealth on web1"].value["Check"];
     assert_eq!(check["CheckID"], "migrated-serfHealth");
 }
 
-/// The new side after a copy of these nodes of old agents.
+/// The new side after a copy of these nodes of old agents, while a new agent has the name `web1`.
 fn copied(old: &[Value]) -> Vec<Value> {
-    let (wanted, _) = inventories(CatalogScope::All, old, &[]);
+    let (wanted, _) = inventories(CatalogScope::All, old, &[agent("web1", &[])]);
     let registered = |name: &str| wanted.objects[name].value.clone();
     let mut node = registered("node web1-migrated");
     node["Meta"] = node["NodeMeta"].take();
@@ -106,10 +108,11 @@ fn copied(old: &[Value]) -> Vec<Value> {
 fn service_that_moved_to_a_new_agent_is_taken_back() {
     let old = [agent("web1", &[("api", 81), ("web", 80)])];
     let mut new = copied(&old);
+    new.push(agent("web1", &[]));
     let (wanted, present) = inventories(CatalogScope::All, &old, &new);
     assert_eq!(compare(None, &wanted, &present).writes, []);
 
-    new.push(agent("web1", &[("web", 8080)]));
+    new[1] = agent("web1", &[("web", 8080)]);
     let (wanted, present) = inventories(CatalogScope::All, &old, &new);
     let writes = compare(None, &wanted, &present).writes;
     assert_eq!(writes.len(), 1);
@@ -128,7 +131,10 @@ fn same_endpoint_under_another_node_name_has_moved_too() {
     let mut moved = agent("host-7", &[("web", 80)]);
     moved["Node"]["Address"] = "address of web1".into();
     let (wanted, _) = inventories(CatalogScope::All, &old, &[moved]);
-    assert_eq!(names(&wanted), [""; 0]);
+    assert_eq!(
+        names(&wanted),
+        ["check migrated-serfHealth on web1", "node web1"]
+    );
 }
 
 #[test]
@@ -159,4 +165,48 @@ fn proxies_of_the_old_mesh_stay_behind_with_their_checks() {
     let (old, _) = inventories(CatalogScope::External, &[row], &[]);
     assert_eq!(names(&old), ["node ext", "service web on ext"]);
     assert_eq!(old.left_out[0].name, "service web-proxy on ext");
+}
+
+/// An agent whose service `web` has a critical check.
+fn critical(check: &str, output: &str) -> Value {
+    let mut row = node(
+        "web1",
+        &[("web", 80)],
+        &[("serfHealth", ""), (check, "web")],
+    );
+    for (field, value) in [
+        ("Status", json!("critical")),
+        ("Output", json!(output)),
+        ("ModifyIndex", json!(6)),
+    ] {
+        row["Checks"][1][field] = value;
+    }
+    row
+}
+
+#[test]
+fn copy_stays_until_the_new_agent_has_a_result() {
+    let old = [agent("web1", &[("web", 80)])];
+    for (check, output, stays) in [
+        ("c", "", true),
+        ("c", "refused", false),
+        ("_service_maintenance:web", "", false),
+    ] {
+        let (wanted, _) = inventories(CatalogScope::All, &old, &[critical(check, output)]);
+        assert_eq!(
+            names(&wanted).contains(&"service web on web1-migrated"),
+            stays,
+            "{check} {output}"
+        );
+    }
+}
+
+#[test]
+fn maintenance_that_the_new_agent_lacks_is_a_failure() {
+    let old = [critical("_service_maintenance:web", "")];
+    let failures = |new: &[Value]| inventories(CatalogScope::All, &old, new).0.impossible.len();
+    assert_eq!(
+        (failures(&[agent("web1", &[("web", 80)])]), failures(&old)),
+        (1, 0)
+    );
 }

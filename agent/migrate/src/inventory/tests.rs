@@ -194,3 +194,30 @@ fn binding_rules_of_both_sides_meet_although_their_ids_differ() {
     let (old, new) = inventories(Kind::BindingRules, &[rule("1", "x")], &[rule("2", "y")]);
     assert_eq!(compare(None, &old, &new).writes.len(), 1);
 }
+
+#[test]
+fn auth_method_equals_its_copy_with_defaults() {
+    let copy = json!({"Name": "ci", "MaxTokenTTL": "0s", "TokenLocality": "local"});
+    let (old, new) = inventories(Kind::AuthMethods, &[json!({"Name": "ci"})], &[copy]);
+    assert_eq!(old, new);
+}
+
+#[test]
+fn revoked_tokens_are_pruned_except_the_one_in_use() {
+    let token =
+        |id: &str, method: &str| json!({"AccessorID": id, "SecretID": id, "AuthMethod": method});
+    let all = [
+        token("login", "m"),
+        token("own", ""),
+        token("logout", "m"),
+        token("revoked", ""),
+    ];
+    let (mut old, mut new) = inventories(Kind::Tokens, &all[..1], &all);
+    prune_tokens(&mut old, &mut new, &all[..1], &all, &all[1]);
+    let writes = crate::compare::compare(None, &old, &new).writes;
+    assert_eq!(
+        Vec::from_iter(writes.iter().map(|write| write.name)),
+        ["logout", "revoked"]
+    );
+    assert_eq!(old.impossible[0].name, "own");
+}

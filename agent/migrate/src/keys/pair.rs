@@ -73,6 +73,16 @@ impl Pair {
     }
 }
 
+/// The transactions that delete these keys.
+pub(crate) fn deletions<'a>(keys: &'a [&'a String]) -> impl Iterator<Item = Request> + 'a {
+    keys.chunks(OPERATIONS_MAX).map(|keys| {
+        let operations = keys
+            .iter()
+            .map(|key| json!({"KV": {"Verb": "delete", "Key": key}}).to_string());
+        transaction(&operations.collect::<Vec<_>>().join(","))
+    })
+}
+
 /// The request for operations that are separated by commas.
 fn transaction(operations: &str) -> Request {
     let body = format!("[{operations}]");

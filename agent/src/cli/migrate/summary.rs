@@ -16,8 +16,8 @@ pub(super) fn differs(tally: &Tally) -> bool {
     tally.writes() > 0 || !tally.failed.is_empty()
 }
 
-/// What a copy would write; with `is_verify` also the names.
-pub(super) fn plan(plan: &Tallies, is_verify: bool) -> String {
+/// What a copy would write; with `has_names` also the names.
+pub(super) fn plan(plan: &Tallies, has_names: bool) -> String {
     let header = [
         "Kind",
         "To create",
@@ -30,7 +30,7 @@ pub(super) fn plan(plan: &Tallies, is_verify: bool) -> String {
     let mut text = counts(plan, header, |tally| {
         [tally.only_new.count, tally.left_out.len()]
     });
-    if is_verify {
+    if has_names {
         for (kind, tally) in plan {
             list(
                 &mut text,

@@ -21,7 +21,7 @@ use agent_client::archive::{self, ARCHIVE_BYTES_MAX};
 use agent_consul_snapshot::{unwrap_own, wrap};
 use agent_raft::run_blocking;
 use agent_state::{AclToken, Answer, Command, Query, RESTORE_PART_BYTES, RestoreCommand, Store};
-use indexes::{Position, index_floor};
+use indexes::{Position, floor_above_running, index_floor};
 
 /// How long a client may take to send a snapshot.
 const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(600);
@@ -53,6 +53,7 @@ pub(crate) async fn handle<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     match request.method.as_str() {
+        "PUT" if request.params.has("index-above") => raise_indexes(server, &request).await,
         "PUT" => restore(server, request).await,
         _ => save(server, &request).await,
     }
@@ -105,6 +106,28 @@ async fn leader_contact<A: Api>(server: &Server<A>, request: &Request) -> Result
             filtered: false,
         }),
     }
+}
+
+/// Restores nothing, but continues far above the index of another cluster, whose clients are going to move here.
+async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let other = request
+        .params
+        .non_empty("index-above")
+        .and_then(|text| text.parse().ok());
+    let other =
+        other.ok_or_else(|| Error::bad_request("Invalid index-above: expected an index"))?;
+    let (own, _) = reply_now(server, &request.params, Query::Noop).await?;
+    if let Some(above) = floor_above_running(other, own.index) {
+        if !server.api().servers_support(SUPPORTS_INDEX_OFFSET) {
+            return Err(Error::bad_request(
+                "a server runs a release before 0.4.0: upgrade it first",
+            ));
+        }
+        server
+            .apply(Command::Restore(RestoreCommand::RaiseIndexes { above }))
+            .await?;
+    }
+    Ok(empty(StatusCode::OK))
 }
 
 /// Restores a snapshot, of this project or of Consul. The whole archive is checked first, so that an invalid one never

@@ -50,6 +50,12 @@ pub(super) fn index_floor(snapshot: &Position, own: &Position) -> Option<u64> {
     Some(snapshot.index.saturating_add(gap)).filter(|floor| *floor > own.index)
 }
 
+/// The index above which a cluster stays ahead of another one that goes on writing, for weeks at tens of writes a second;
+/// `None` if it is still well ahead.
+pub(super) fn floor_above_running(other: u64, own: u64) -> Option<u64> {
+    (own < other.saturating_add(GAP_MIN)).then(|| other.saturating_add(10 * GAP_MIN))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

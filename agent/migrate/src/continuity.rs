@@ -1,0 +1,57 @@
+//! What clients keep when they change sides: the indexes of their blocking queries, and the certificates of the mesh.
+
+use hyper::Method;
+use serde_json::Value;
+
+use crate::object::text;
+use crate::request::Request;
+use crate::side::{ReadOnly, Target};
+
+/// Short lists, of which one has a recent index in any cluster that is in use.
+const INDEXED: [&str; 3] = [
+    "/v1/kv/?keys&separator=/",
+    "/v1/catalog/services",
+    "/v1/health/state/critical",
+];
+
+/// Makes the new side continue above the indexes of the old one. Returns a warning if it cannot.
+pub(crate) async fn raise_indexes(old: &ReadOnly, new: &Target) -> Option<String> {
+    let mut index = 0;
+    for path in INDEXED {
+        // A token for a part of the data may be denied some.
+        index = index.max(old.next_index(path, 0).await.unwrap_or_default());
+    }
+    let reason = if new.reader().is_consul().await.unwrap_or(false) {
+        "it is Consul"
+    } else {
+        let request = Request::new(Method::PUT, format!("/v1/snapshot?index-above={index}"), "");
+        if new.send(&request).await.is_ok() {
+            return None;
+        }
+        "that needs release 0.5.0 and a management token"
+    };
+    Some(format!(
+        "Warning: the indexes of the new cluster cannot be raised, because {reason}. Restart programs that use blocking queries when they move, or they miss changes until their wait ends"
+    ))
+}
+
+/// A warning if the old side has a CA that the new one does not trust.
+pub(crate) async fn ca_warning(old: &ReadOnly, new: &ReadOnly) -> Option<&'static str> {
+    let (old, new) = (roots(old).await, roots(new).await);
+    let active = old.iter().find(|root| root["Active"] == true)?;
+    let is_same = |root: &Value| text(root, "RootCert").trim() == text(active, "RootCert").trim();
+    (!new.iter().any(is_same)).then_some(
+        "Warning: the CA of the service mesh is not copied, so proxies of one cluster cannot connect to those of the other",
+    )
+}
+
+/// The root certificates; none if the mesh is disabled.
+async fn roots(side: &ReadOnly) -> Vec<Value> {
+    let response = side.get_once("/v1/connect/ca/roots").await;
+    let found = response
+        .ok()
+        .and_then(|response| serde_json::from_slice::<Value>(&response.body).ok());
+    found
+        .and_then(|found| found["Roots"].as_array().cloned())
+        .unwrap_or_default()
+}
