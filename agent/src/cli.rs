@@ -51,6 +51,7 @@ mod rtt;
 mod services;
 mod snapshot;
 mod status;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -133,6 +134,8 @@ enum Command {
     Snapshot,
     /// Shows whether the cluster is healthy, and how to repair it
     Status,
+    /// Replaces Consul in its own data directories
+    Takeover,
     /// Creates certificates for agents
     Tls,
     /// Shows which clients send the most requests
@@ -280,6 +283,7 @@ fn run_command(command: Command, args: &[String], io: &mut Io<'_>) -> CommandRes
         Command::Services => block_on(services::run(args, io)),
         Command::Snapshot => block_on(snapshot::run(args, io)),
         Command::Status => block_on(status::run(args, io)),
+        Command::Takeover => block_on(takeover::run(args, io)),
         Command::Tls => tls::run(args, io),
         Command::Top => block_on(top::run(args, io)),
         Command::Troubleshoot => block_on(troubleshoot::run(args, io)),

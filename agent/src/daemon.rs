@@ -3,6 +3,7 @@
 //! [`run`] has the order of the start. A new listener is bound and served in `api.rs`.
 
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use tokio::sync::mpsc;
 use crate::config::{self, Config, FlagSettings, Format, Machine};
 use crate::log::{self, Log};
 use crate::node::{self, Node, Phase};
-use crate::{data_dir, dns, http};
+use crate::{data_dir, dns, http, takeover};
 use agent_env::{Env, EventLoop, MonitoredDisk, RealDisk, RuntimeThread, Threads, text_file};
 
 mod api;
@@ -93,6 +94,8 @@ pub(crate) enum Error {
          or set spec.recovery.moveAside if the other servers have a leader"
     )]
     ForeignVolume { owner: String, here: String },
+    #[error(transparent)]
+    Takeover(#[from] takeover::Error),
     #[error("Error starting agent: {0}")]
     Start(#[from] StartError),
 }
@@ -150,6 +153,7 @@ pub(crate) fn run(
     let here = owner::of_pod(variable);
     set_aside::if_ordered(&config, here.as_deref())?;
     let main = shortage::retry(agent_env::main_runtime)?;
+    let former_members = main.block_on(takeover::at_start(&Env::real(), &config))?;
     if config.server {
         let env = Env::real();
         main.block_on(async {
@@ -178,6 +182,7 @@ pub(crate) fn run(
         reloader,
         raft.as_ref().map(RuntimeThread::event_loop),
         log,
+        &former_members,
     ))
 }
 
@@ -214,6 +219,7 @@ async fn serve(
     reloader: Reloader,
     raft: Option<EventLoop>,
     log: Log,
+    former_members: &[SocketAddr],
 ) -> Result<u8, Error> {
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
     let mut signals = signals::listen(signals::shutdown_delay()?)?;
@@ -227,7 +233,9 @@ async fn serve(
             Watchdog::start(Arc::clone(&env.disk), log.clone(), keep_alive)
         });
         let watchdog = watchdog.await?;
-        let started = shortage::retry_async(async || start(&env, &reloader, raft.as_ref()).await);
+        let started = shortage::retry_async(async || {
+            start(&env, &reloader, raft.as_ref(), former_members).await
+        });
         Ok::<_, Error>((watchdog, started.await?))
     };
     let (watchdog, (node, bound)) = tokio::select! {
@@ -256,12 +264,17 @@ async fn serve(
 }
 
 /// Binds the addresses of the API and starts the node. A client has no Raft, and uses the main runtime for all of it.
+/// It also joins `former_members`, which Consul knew in this data directory.
 async fn start(
     env: &Env,
     reloader: &Reloader,
     raft: Option<&EventLoop>,
+    former_members: &[SocketAddr],
 ) -> Result<(Node, Bound), StartError> {
-    let config = Config::clone(&reloader.current());
+    let mut config = Config::clone(&reloader.current());
+    config
+        .retry_join
+        .extend(former_members.iter().map(ToString::to_string));
     let bound = api::bind(env, &config).await?;
     let raft = raft.map_or_else(Handle::current, |raft| raft.handle.clone());
     let node = node::start(env.clone(), config, raft).await?;

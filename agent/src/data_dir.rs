@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
-const RAFT: &str = "raft";
+/// Directory with the Raft data.
+pub(crate) const RAFT: &str = "raft";
 
 /// Prefix of the name of Raft data that was moved aside.
 pub(crate) const RAFT_ASIDE: &str = "raft.aside-";

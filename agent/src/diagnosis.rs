@@ -12,6 +12,7 @@ mod proxies;
 mod quota;
 mod servers;
 mod sync;
+mod takeover;
 
 use crate::leader::autopilot::ServerHealth;
 use crate::node::ClusterObservations;
@@ -45,11 +46,15 @@ pub(crate) fn problems(
     match &observed.health {
         // Any other explanation would be a guess.
         None if local::explains_missing_leader(observed) => {}
+        None if observed.awaited_leader.is_some() => {
+            found.extend(takeover::waits_for_data(observed))
+        }
         None => found.push(outage::problem(observed, servers)),
         // The remedies of these need a leader, or would take another server away.
         Some(health) => {
             found.extend(servers::problems(observed, health, servers));
             found.extend(members::failed(observed, servers));
+            found.extend(takeover::missing_agents(observed));
             found.extend(expiring_root(observed, unix_ms));
             let usage = observed.state_usage.as_ref();
             found.extend(usage.and_then(|usage| quota::problem(usage, observed.owner.is_some())));

@@ -43,6 +43,7 @@ pub mod metrics;
 mod pod;
 mod process_group;
 pub mod sockaddr;
+mod takeover;
 pub mod tls;
 mod traffic;
 mod translate;

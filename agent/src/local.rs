@@ -44,6 +44,7 @@ use table::{Table, TableSettings};
 
 pub use anti_entropy::full_sync_interval;
 pub use maintenance::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+pub(crate) use persistence::consul as consul_files;
 pub use sync::{Cause, Refusal, Row, SyncReport, Unsynced};
 pub use table::{CatalogToken, LocalCheck, LocalService};
 
@@ -209,7 +210,8 @@ impl Local {
             expose_ports: settings.expose_ports,
         };
         let persistence = settings.data_dir.as_ref();
-        let persistence = persistence.map(|directory| Persistence::new(&env, directory));
+        let persistence = persistence
+            .map(|directory| Persistence::new(&env, &consul_files::own_directory(&env, directory)));
         Self {
             inner: Arc::new(Inner {
                 table: Mutex::new(Table::new(table_settings, settings.node.clone())),

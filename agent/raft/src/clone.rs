@@ -1,4 +1,4 @@
-//! Writes the Raft data of a new cluster from that of a stopped server: the same state, under a new identity.
+//! Writes the Raft data of a new cluster that begins with a state: that of a stopped server, or of another system.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,9 +14,9 @@ use super::log::{self, LogStore};
 use super::recovery::Replayed;
 use super::snapshot::SnapshotStore;
 use super::types::{LogId, StoredMembership, Vote};
-use super::{PeerNode, Position};
+use super::{PeerNode, Position, RaftId};
 use agent_env::Env;
-use agent_state::CloneOrigin;
+use agent_state::{CloneOrigin, Store};
 
 /// Address of the only voter until it leads and records its own. The former one belongs to the original.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -83,10 +83,45 @@ pub async fn write_voter(
         name,
         addr: NO_ADDRESS,
     };
-    let nodes = BTreeMap::from([(raft_id, node)]);
-    let membership =
-        Membership::new(vec![BTreeSet::from([raft_id])], nodes).map_err(io::Error::other)?;
-    replayed.membership = StoredMembership::new(Some(last), membership);
+    let voters = BTreeMap::from([(raft_id, node)]);
+    write_state(env, to, raft_id, replayed.store, last, voters).await
+}
+
+/// Creates the `raft/` directory of the only server of `cluster` that has its first state. The `others` are voters without
+/// data, which elect this server and then receive the state.
+///
+/// # Errors
+/// A file operation failed.
+pub async fn write_founder(
+    env: &Env,
+    to: &Path,
+    cluster: Uuid,
+    store: Store,
+    own: PeerNode,
+    others: BTreeMap<RaftId, PeerNode>,
+) -> io::Result<()> {
+    let raft_id = write_empty(env, to, cluster)?.raft_id();
+    let last = LogId::new_term_index(1, store.last_index());
+    let voters = others.into_iter().chain([(raft_id, own)]).collect();
+    write_state(env, to, raft_id, store, last, voters).await
+}
+
+async fn write_state(
+    env: &Env,
+    to: &Path,
+    raft_id: RaftId,
+    store: Store,
+    last: LogId,
+    voters: BTreeMap<RaftId, PeerNode>,
+) -> io::Result<()> {
+    let ids: BTreeSet<RaftId> = voters.keys().copied().collect();
+    let membership = Membership::new(vec![ids], voters).map_err(io::Error::other)?;
+    let replayed = Replayed {
+        store,
+        last: Some(last),
+        membership: StoredMembership::new(Some(last), membership),
+        known: BTreeMap::new(),
+    };
     let (mut log, snapshots) = open(env, to)?;
     replayed.write(last, &mut log, &snapshots).await?;
     // The first election must be for a later term than that of the last entry. Last, because it waits for a sync.

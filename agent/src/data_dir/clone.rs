@@ -112,7 +112,7 @@ fn identity_files(env: &Env, directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Renames durably.
-fn rename(env: &Env, from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn rename(env: &Env, from: &Path, to: &Path) -> io::Result<()> {
     env.disk.rename(from, to)?;
     let mut parents = [to, from].into_iter().filter_map(Path::parent);
     parents.try_for_each(|parent| env.disk.sync_dir(parent))

@@ -22,6 +22,7 @@ use super::peers::{Policy, View, server_addr};
 use super::session_timers::SessionTimers;
 use super::timings::{Timings, Work};
 use crate::config::Connect;
+use crate::takeover::awaited::is_awaited;
 use agent_env::Env;
 use agent_gossip::{self, Event, Gossip, Member};
 use agent_raft::SharedStore;
@@ -460,12 +461,14 @@ impl Duties {
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
-        let is_paused = |name: &str| {
-            let subject = Subject::Member(name.to_owned());
-            state.backoff.is_paused(&subject, started)
-        };
         let changes = {
             let (members, store) = (self.gossip.member_list(), self.shared.load());
+            let is_paused = |name: &str| {
+                let subject = Subject::Member(name.to_owned());
+                state.backoff.is_paused(&subject, started)
+                    || (members.named(name).next().is_none()
+                        && is_awaited(&store, name, self.env.clock.unix_ms()))
+            };
             (state.nodes).next_changes(&members, &self.datacenter, &store, started, is_paused)
         };
         if changes.is_empty() && state.nodes.has_more() {

@@ -3,6 +3,7 @@
 //!
 //! Checks are written before their service and deleted after it, so that no crash leaves a service without its checks.
 
+pub(crate) mod consul;
 mod directory;
 mod notes;
 

@@ -67,6 +67,8 @@ pub enum Kind {
     DatacenterUnreachable,
     /// Members other than Raft peers have failed.
     FailedMembers,
+    /// A takeover from Consul is not complete.
+    Takeover,
     /// Nodes have a critical node check.
     CriticalNodes,
     /// Services have a critical instance.
@@ -116,6 +118,7 @@ impl Kind {
             | Self::ForeignCluster
             | Self::MeshRootExpiry
             | Self::FailedMembers
+            | Self::Takeover
             | Self::CriticalNodes
             | Self::CriticalServices
             | Self::StateLarge

@@ -69,6 +69,11 @@ const ROWS: &[(&str, Status, &str)] = &[
         Ours,
         "copies the contents of a Consul cluster to consulcluster",
     ),
+    (
+        "takeover",
+        Ours,
+        "[replaces Consul](../start/migration.md#snapshot-and-swap) in its own data directories",
+    ),
     ("monitor", Same, ""),
     (
         "operator",

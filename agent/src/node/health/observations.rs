@@ -13,6 +13,7 @@ use crate::node::{
     Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
 };
 use crate::rpc::{ProxyStatus, ServerStatus, StateUsage};
+use crate::takeover::{self, plan::Plan};
 use crate::tls::expiry::CertificateFile;
 use agent_client::tls::pem::Validity;
 use agent_env::PendingCall;
@@ -53,6 +54,10 @@ pub struct ClusterObservations {
     pub configuration: Vec<RaftServer>,
     /// The gossip members of the datacenter.
     pub members: Vec<Arc<Member>>,
+    /// The nodes that were taken over from Consul, and that their agents have not updated since.
+    pub awaited: Vec<Arc<agent_state::Node>>,
+    /// Name of Consul's leader, while this server waits for its data.
+    pub awaited_leader: Option<String>,
     /// The history of the servers, oldest entry first.
     pub history: Vec<Arc<HistoryEntry>>,
     /// The root certificates of the service mesh, newest first.
@@ -132,10 +137,14 @@ impl Node {
         if observations.health.is_some() {
             let usage = timeout(ASK_TIMEOUT, node.state_usage(false)).await;
             observations.state_usage = usage.ok().and_then(Result::ok);
+            if let Some(Answer::Nodes(nodes)) = node.look_up(takeover::awaited::query()).await {
+                observations.awaited = nodes.to_vec();
+            }
         }
         if node.remote_datacenter.is_none() {
             if observations.health.is_none() {
                 observations.statuses = node.server_statuses(&observations.members).await;
+                observations.awaited_leader = node.pending_takeover().map(|plan| plan.leader.name);
             }
             observations.node.clone_from(&node.config().node_name);
             let config = node.config();
@@ -162,6 +171,23 @@ impl Node {
             }
         }
         Ok(observations)
+    }
+
+    /// The plan of a takeover from Consul, while this server waits for the data.
+    pub(in crate::node) fn pending_takeover(&self) -> Option<Plan> {
+        let (consensus, directory) = (
+            &self.inner.server.as_ref()?.consensus,
+            &self.config().data_dir,
+        );
+        let cluster = consensus.identity().cluster()?;
+        if consensus.status().last_index > 0
+            || !self.env().disk.exists(&directory.join(takeover::FORMER))
+        {
+            return None;
+        }
+        Plan::read(directory)
+            .ok()?
+            .filter(|plan| plan.cluster() == cluster)
     }
 
     /// Whether all living servers of this handle's datacenter announce a feature by its gossip tag.

@@ -298,6 +298,9 @@ async fn connection(
     service: &Arc<Service>,
     requests: &Handle,
 ) -> Result<(), transport::Error> {
+    let Some(stream) = Box::pin(unless_takeover_probe(stream, calls)).await else {
+        return Ok(());
+    };
     let tls = &calls.node.inner.tls;
     let handshake_timeout = calls.node.inner.config.limits.rpc_handshake_timeout;
     let settings = TlsChanges::new(tls);
@@ -395,6 +398,18 @@ async fn connection(
             .await
         }
     }
+}
+
+/// The connection, unless it is a probe of `agent takeover`. Only a server that waits for Consul's data looks for those.
+async fn unless_takeover_probe(stream: BoxStream, calls: &Calls) -> Option<BoxStream> {
+    let inner = &calls.node.inner;
+    let (Some(server), Some(plan)) = (&inner.server, calls.node.pending_takeover()) else {
+        return Some(stream);
+    };
+    let raft_id = server.consensus.identity().raft_id();
+    let other = crate::takeover::probe::intercept(stream, plan.cluster(), inner.node_id, raft_id);
+    let other = tokio::time::timeout(inner.config.limits.rpc_handshake_timeout, other);
+    other.await.ok()?.ok()?
 }
 
 /// Whether a connection comes from the address of a server in the Raft configuration.
