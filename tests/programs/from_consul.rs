@@ -1,7 +1,10 @@
 //! The data of a real Consul cluster moves to this agent: what is written there, and the check that it has arrived.
 
+mod guide;
+mod hosts;
 mod migrate;
 mod snapshots;
+mod writer;
 
 use serde_json::json;
 use tests::{Output, eventually};

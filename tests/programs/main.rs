@@ -3,11 +3,13 @@
 //! Each program has the configuration and the ACL policy of docs/start/works-with.md, and must go on working when the leader
 //! is killed. All tests are ignored: `make test-all` runs them.
 
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tests::Output;
 
+mod ansible;
 mod cli;
 mod consul_template;
 mod from_consul;
@@ -16,11 +18,14 @@ mod haproxy;
 #[path = "../processes/security/acl/login/https_server.rs"]
 mod https_server;
 mod instances;
+mod nomad;
 mod opentofu;
 mod page;
 mod patroni;
 mod secure;
+mod spring;
 mod traefik;
+mod vault;
 
 /// Path of a file in `tests/programs`.
 fn source(name: &str) -> PathBuf {
@@ -66,6 +71,16 @@ fn isolated(program: impl AsRef<Path>, home: &Path) -> Command {
     command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
     command.env("CHECKPOINT_DISABLE", "1");
     command
+}
+
+/// Under root, makes a command run as `nobody`, who then owns `home`.
+fn without_root(command: &mut Command, home: &Path) {
+    const NOBODY: u32 = 65534;
+    if rustix::process::geteuid().is_root() {
+        let owner = format!("{NOBODY}:{NOBODY}");
+        run(Command::new("chown").args(["-R", &owner]).arg(home)).success();
+        command.uid(NOBODY).gid(NOBODY);
+    }
 }
 
 /// A condition for `eventually`: `seen` is `wanted`.

@@ -19,7 +19,8 @@ impl Section {
     /// Creates a token that has only the policy of the section, and returns its secret.
     #[track_caller]
     pub(crate) fn token(&self, secure: &Secure) -> String {
-        secure.create_token("program", self.block("hcl policy"))
+        let program = self.0.split(|c: char| !c.is_alphanumeric()).next();
+        secure.create_token(program.expect("a heading"), self.block("hcl policy"))
     }
 
     /// The block with this info string, with the client agent's address and CA in place of the page's.

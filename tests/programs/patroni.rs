@@ -28,6 +28,27 @@ fn lock_session(secure: &Secure) -> Value {
     key[0]["Session"].clone()
 }
 
+/// Starts a single member, and waits until it is the primary.
+pub(crate) fn start_primary(secure: &Secure) -> Member {
+    let section = Section::of("Patroni");
+    let config = section.config("yaml", secure, &section.token(secure));
+    let member = Member::start(secure, &installed("patroni"), &config, 11);
+    wait_for_role(secure, "primary", &member);
+    member
+}
+
+/// Asserts that a member goes on renewing its lock, and was never demoted.
+#[track_caller]
+pub(crate) fn assert_stays_primary(member: &Member) {
+    let renewed = "the leader with the lock";
+    let before = member.count(renewed);
+    // The first of these rounds may have begun under the old leader.
+    eventually("the primary renews its lock twice", || {
+        equal(member.count(renewed) >= before + 2, true)
+    });
+    assert_eq!(member.count("demot"), 0);
+}
+
 #[test]
 #[ignore = "make test-all"]
 fn patroni_keeps_its_primary_and_fails_over_afterwards() {
@@ -46,14 +67,8 @@ fn patroni_keeps_its_primary_and_fails_over_afterwards() {
     assert!(session.is_string(), "{session}");
 
     secure.kill_leader();
-    let renewed = "the leader with the lock";
-    let before = first.count(renewed);
-    // The first of these rounds may have begun under the old leader.
-    eventually("the primary renews its lock twice", || {
-        equal(first.count(renewed) >= before + 2, true)
-    });
+    assert_stays_primary(&first);
     assert_eq!(lock_session(&secure), session);
-    assert_eq!(first.count("demot"), 0);
     first.sql("INSERT INTO rows VALUES (2)").success();
 
     // A clean shutdown sends the rest of the WAL to the replica, and releases the lock.

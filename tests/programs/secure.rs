@@ -18,7 +18,7 @@ const AGENTS: [&str; 4] = ["A", "B", "C", CLIENT];
 const MANAGEMENT_TOKEN: &str = "3a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";
 
 /// The configured management token of Consul's clusters. It differs, so that a test sees which of them is accepted.
-const CONSUL_MANAGEMENT_TOKEN: &str = "9c0d2b7a-51e4-4c38-8f6b-2e7a4d9b1c53";
+pub(crate) const CONSUL_MANAGEMENT_TOKEN: &str = "9c0d2b7a-51e4-4c38-8f6b-2e7a4d9b1c53";
 
 /// Where the management token of a Consul cluster comes from.
 #[derive(Clone, Copy)]
@@ -88,35 +88,46 @@ impl Secure {
         secure
     }
 
-    fn tls(&self, arguments: &[&str]) {
+    pub(crate) fn tls(&self, arguments: &[&str]) {
         let mut command = isolated(binary("agent"), self.cluster.folder());
         run(command.arg("tls").args(arguments)).success();
     }
 
-    /// Issues a certificate for an agent, writes its configuration with the keys of Consul 1.7, and returns the path.
+    /// Writes the configuration of an agent, and returns the path.
     fn write_config(&self, name: &str, token: Option<&str>) -> String {
-        let role = if name == CLIENT { "client" } else { "server" };
-        let address = format!("-additional-ipaddress={}", self.cluster.address(name));
-        self.tls(&["cert", "create", &format!("-{role}"), &address]);
         let number = SERVERS.iter().position(|one| *one == name).unwrap_or(0);
+        let config = self.config(&self.cluster.address(name), name != CLIENT, number, token);
+        self.write_file(&format!("{name}.json"), &config.to_string())
+    }
+
+    /// Issues the certificate with this number among those of its role, and returns a configuration with the keys of Consul 1.7.
+    pub(crate) fn config(
+        &self,
+        address: &str,
+        is_server: bool,
+        number: usize,
+        token: Option<&str>,
+    ) -> Value {
+        let role = if is_server { "server" } else { "client" };
+        let address = format!("-additional-ipaddress={address}");
+        self.tls(&["cert", "create", &format!("-{role}"), &address]);
         let own = self.file(&format!("dc1-{role}-consul-{number}"));
         let tokens = token.map_or(json!({}), |token| json!({"master": token, "agent": token}));
-        let config = json!({
-            "primary_datacenter": "dc1",
-            "disable_update_check": true,
-            "disable_remote_exec": false,
-            "connect": {"enabled": true},
-            "encrypt": "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=",
-            "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
-            "ports": {"https": 8501},
-            "ca_file": self.ca_file(),
-            "cert_file": format!("{own}.pem"),
-            "key_file": format!("{own}-key.pem"),
-            "verify_outgoing": true,
-            "verify_incoming_rpc": true,
-            "verify_server_hostname": true,
-        });
-        self.write_file(&format!("{name}.json"), &config.to_string())
+        json!({
+                    "primary_datacenter": "dc1",
+                    "disable_update_check": true,
+                    "disable_remote_exec": false,
+                    "connect": {"enabled": true},
+                    "encrypt": "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=",
+                    "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
+                    "ports": {"https": 8501},
+                    "ca_file": self.ca_file(),
+                    "cert_file": format!("{own}.pem"),
+                    "key_file": format!("{own}-key.pem"),
+                    "verify_outgoing": true,
+                    "verify_incoming_rpc": true,
+                    "verify_server_hostname": true,
+        })
     }
 
     fn file(&self, name: &str) -> String {
@@ -185,6 +196,20 @@ impl Secure {
         self.write("PUT", "/v1/acl/policy", &policy);
         let token = json!({"Description": name, "Policies": [{"Name": name}]});
         text(&self.write("PUT", "/v1/acl/token", &token)["SecretID"])
+    }
+
+    /// Waits until the passing instances of a service, which may be followed by `?tag=TAG`, have these IDs.
+    #[track_caller]
+    pub(crate) fn wait_for_passing(&self, service: &str, ids: &[&str]) {
+        let (name, query) = service.split_once('?').unwrap_or((service, ""));
+        eventually(&format!("{ids:?} of {service} pass"), || {
+            let found = self.get(&format!("/v1/health/service/{name}?passing&{query}"))?;
+            let found = found.as_array().expect("a list").iter();
+            equal(
+                Vec::from_iter(found.map(|one| text(&one["Service"]["ID"]))),
+                ids,
+            )
+        });
     }
 
     /// Kills the leader with SIGKILL, waits for its successor, and returns the name of the killed server.

@@ -2,22 +2,17 @@
 
 use std::fs;
 use std::net::Ipv4Addr;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use rustix::process::{Pid, geteuid, kill_process};
+use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
 use tests::{Output, Process, Signal, copy_data};
 
 use crate::secure::Secure;
-use crate::{isolated, run};
-
-/// User and group `nobody`. PostgreSQL refuses to run as root.
-const NOBODY: u32 = 65534;
+use crate::{isolated, run, without_root};
 
 /// A running member of the PostgreSQL cluster. It is shut down when dropped.
-pub(super) struct Member {
+pub(crate) struct Member {
     pub(super) address: Ipv4Addr,
     patroni: Process,
     home: TempDir,
@@ -56,11 +51,8 @@ postgresql:
         fs::write(home.path().join("patroni.yaml"), config).expect("room");
         let mut command = isolated(home.path().join("python/bin/python"), home.path());
         command.args(["-m", "patroni", "patroni.yaml"]);
-        if geteuid().is_root() {
-            let owner = format!("{NOBODY}:{NOBODY}");
-            run(Command::new("chown").args(["-R", &owner]).arg(home.path())).success();
-            command.uid(NOBODY).gid(NOBODY);
-        }
+        // PostgreSQL refuses to run as root.
+        without_root(&mut command, home.path());
         Self {
             address,
             patroni: Process::start(&format!("patroni {address}"), command),

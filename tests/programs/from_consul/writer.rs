@@ -1,0 +1,86 @@
+//! Writes new keys all the time, and remembers which of them were acknowledged.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use tests::eventually;
+
+use crate::equal;
+use crate::secure::{CLIENT, Secure};
+
+/// Keeps the load low.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// A writer that stops when it is dropped.
+pub(super) struct Writer {
+    acknowledged: Arc<Mutex<Vec<(String, Instant)>>>,
+    thread: JoinHandle<()>,
+}
+
+/// The keys that a stopped writer has written, with the times.
+pub(super) struct Written(Vec<(String, Instant)>);
+
+impl Writer {
+    /// Starts to write through the client agent, below `written/NAME/`.
+    pub(super) fn start(secure: &Secure, name: &'static str) -> Self {
+        let (http, token) = (secure.cluster[CLIENT].http(), secure.management.clone());
+        let acknowledged = Arc::new(Mutex::new(Vec::new()));
+        let list = Arc::downgrade(&acknowledged);
+        let thread = thread::spawn(move || {
+            for number in 0_u64.. {
+                let key = format!("written/{name}/{number}");
+                let reply = http.put(&format!("/v1/kv/{key}?token={token}"), "");
+                match list.upgrade() {
+                    None => return,
+                    Some(list) if reply.is_ok_and(|reply| reply.status == 200) => {
+                        list.lock().expect("no panic").push((key, Instant::now()))
+                    }
+                    Some(_) => {}
+                }
+                thread::sleep(PAUSE);
+            }
+        });
+        let writer = Self {
+            acknowledged,
+            thread,
+        };
+        writer.wait_for_writes();
+        writer
+    }
+
+    fn wait_for_writes(&self) {
+        let count = || self.acknowledged.lock().expect("no panic").len();
+        let before = count();
+        eventually("writes succeed", || equal(count() > before + 10, true));
+    }
+
+    /// Stops after some more writes.
+    pub(super) fn stop(self) -> Written {
+        self.wait_for_writes();
+        let written = Written(self.acknowledged.lock().expect("no panic").clone());
+        drop(self.acknowledged);
+        self.thread.join().expect("no panic");
+        written
+    }
+}
+
+impl Written {
+    #[track_caller]
+    pub(super) fn assert_in(&self, secure: &Secure) {
+        let keys = eventually("the keys", || secure.get("/v1/kv/written/?keys&consistent"));
+        let keys: BTreeSet<String> = serde_json::from_value(keys).expect("a list");
+        let lost: Vec<_> = self
+            .0
+            .iter()
+            .filter(|(key, _)| !keys.contains(key))
+            .collect();
+        assert!(lost.is_empty(), "lost: {lost:?}");
+    }
+
+    pub(super) fn longest_pause(&self) -> Duration {
+        let pauses = self.0.windows(2).map(|pair| pair[1].1 - pair[0].1);
+        pauses.max().unwrap_or_default()
+    }
+}
