@@ -236,6 +236,7 @@ async fn registrations_are_copied_once_and_given_back_as_they_are_then() {
     undo(&Env::real(), host.path()).unwrap();
     assert_eq!(host.start().await.unwrap().len(), 1);
     assert_stored();
+    assert_eq!(host.stored("checks/beat")["Definition"]["token"], "t");
 }
 
 #[tokio::test]

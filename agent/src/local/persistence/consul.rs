@@ -142,13 +142,22 @@ pub(crate) fn write_back(env: &Env, directory: &Path) -> Result<(), Error> {
         (CHECKS, "Definition", "Check", check_for_consul),
         (RESULTS, "ExpiresUnixMs", "Expires", result_for_consul),
     ];
+    let mut service_tokens: BTreeMap<String, Value> = BTreeMap::new();
     for (name, own_field, consul_field, convert) in kinds {
         let target = directory.join(name);
         let failed = |error| Error::File(target.clone(), error);
         let mut outdated = files(&target, consul_field)?;
         fs::create_dir_all(&target).map_err(failed)?;
         for (path, file) in files(&directory.join(REGISTRATIONS).join(name), own_field)? {
-            let (id, file) = convert(&file).map_err(|error| Error::Definition(path, error))?;
+            let (id, mut file) = convert(&file).map_err(|error| Error::Definition(path, error))?;
+            // Consul does not use the token of a service for its checks, such as that of maintenance.
+            if name == SERVICES {
+                service_tokens.insert(id.clone(), file["Token"].clone());
+            } else if file["Token"] == ""
+                && let Some(token) = service_tokens.get(text(&file["Check"], "ServiceID"))
+            {
+                file["Token"] = token.clone();
+            }
             // Versions that name files by SHA-256 rename these.
             let path = target.join(format!(
                 "{:032x}",
