@@ -65,8 +65,8 @@ impl Hosts {
         hosts
             .run(r#"on "$SERVERS" "systemctl start consul""#)
             .success();
-        eventually("the servers have a CA", || {
-            equal(hosts.run("agent connect ca get-config").stderr, "")
+        eventually("the servers have ACLs", || {
+            equal(hosts.run("agent acl policy list").stderr, "")
         });
         hosts
             .run(r#"on "$CLIENTS" "systemctl start consul""#)
