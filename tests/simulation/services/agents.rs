@@ -39,6 +39,8 @@ pub(super) struct Agent {
     pub(super) maybe_stored: Vec<Model>,
     /// Whether it has started from such a disk, and was not yet asked what it has.
     pub(super) is_uncertain: bool,
+    /// The state before the first change that the running agent has made on a full disk.
+    pub(super) before_full_disk: Option<Model>,
     /// Calls without a response so far, each with the status that it must get.
     pub(super) calls: Vec<(u16, Pending<Result<Response, Error>>)>,
     /// The states before TTL reports among these calls. A report is stored only when it is answered.
@@ -60,6 +62,7 @@ impl Agent {
             is_disk_full: false,
             maybe_stored: Vec::new(),
             is_uncertain: false,
+            before_full_disk: None,
             calls: Vec::new(),
             before_reports: Vec::new(),
             port: None,
@@ -73,6 +76,7 @@ impl Agent {
     fn before_change(&mut self) {
         if self.is_disk_full {
             self.maybe_stored.push(self.model.clone());
+            self.before_full_disk.get_or_insert(self.model.clone());
         }
     }
 }
@@ -199,6 +203,7 @@ impl Run {
         if let Some(agent) = self.agents.get_mut(&host) {
             (agent.is_usable, agent.is_connected) = (false, false);
             agent.calls.clear();
+            agent.before_full_disk = None;
             agent.maybe_stored.append(&mut agent.before_reports);
         }
         match stop {
@@ -273,6 +278,7 @@ impl Run {
         self.pause(STORE_TIME);
         let agent = self.agent(CLIENT);
         agent.is_disk_full = false;
+        agent.before_full_disk = None;
         if !agent.is_uncertain {
             agent.maybe_stored.clear();
         }

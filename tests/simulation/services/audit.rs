@@ -127,9 +127,9 @@ impl Run {
         let refused = self.deadlines.refused.iter().find(|one| one.0 == host);
         // Maintenance is the one change that no agent can store without room.
         let unstored = agent.model.checks.iter().find(|(id, check)| {
-            let stored = &agent.maybe_stored;
+            let stored = agent.before_full_disk.as_ref();
             check.definition.kind == Kind::Maintenance
-                && (stored.first()).is_some_and(|old| !old.checks.contains_key(*id))
+                && stored.is_some_and(|old| !old.checks.contains_key(*id))
         });
         for (kind, reason, is_allowed) in [
             (
