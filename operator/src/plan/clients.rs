@@ -82,7 +82,13 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     let tries = |slot: &Slot| state.client(slot).is_silent() && !outdated(state, slot);
     let awaits_trial =
         state.observed.rollout.clients_on_trial && state.desired.client_slots.iter().any(tries);
-    if let Some(slot) = state.desired.client_slots.iter().find(stuck)
+    let mut stuck = state.desired.client_slots.iter().filter(stuck);
+    let next = if state.observed.rollout.clients_on_trial {
+        stuck.next_back()
+    } else {
+        stuck.next()
+    };
+    if let Some(slot) = next
         && !awaits_trial
     {
         return Some(Step::StopClient {

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use operator::cli::{ReplaceArgs, replace_server};
+use operator::plan::Step;
 use serde_json::{Value, json};
 
 use crate::ended;
@@ -9,6 +10,7 @@ use crate::fake_kube::{
     Admission, BAD_LEVEL, FakeKube, MISSING, PLACE, READ_ONLY, SERVER_KEY, TYPO, World,
 };
 use crate::image_check::{rounds, settle, settled};
+use crate::perturbation::run_until;
 use crate::security::{pods, unprotected};
 
 /// Edits with which no agent starts.
@@ -235,8 +237,7 @@ async fn a_change_that_works_in_one_server_reaches_no_other_before_its_turn_unle
         world.next_pod(world.get("statefulsets", "demo-server").unwrap(), ordinal)["spec"]["containers"][0]["image"].take()
     };
     platform.world().change("image", json!("agent:2"));
-    crate::perturbation::run_until(&platform, "the second turn", |_| next_image(1) == "agent:2")
-        .await;
+    run_until(&platform, "the second turn", |_| next_image(1) == "agent:2").await;
     assert_eq!([0, 2].map(next_image), ["agent:1", "agent:2"]);
     platform.world().edit("consulclusters", PLACE.1)["metadata"]["annotations"]["consulcluster.dev/skip-trial"] =
         json!("true");
@@ -254,4 +255,58 @@ async fn a_template_that_has_failed_is_not_tried_on_a_second_server_that_is_down
     platform.world().agents.corrupt("demo-server-0");
     rounds(&platform, 15).await;
     assert_eq!(endangered(&platform.world(), "demo-server"), [2]);
+}
+
+#[tokio::test]
+async fn a_stateful_set_that_is_restored_without_its_status_stays_in_its_trial() {
+    let platform = settled(unprotected(3)).await;
+    platform
+        .world()
+        .change("config", json!({"log_file": READ_ONLY}));
+    rounds(&platform, 15).await;
+    platform.world().edit("statefulsets", "demo-server")["status"].take();
+    rounds(&platform, 3).await;
+    assert_eq!(endangered(&platform.world(), "demo-server"), [2]);
+    assert!(!has_event(&platform, "UnguardedRollout"));
+
+    platform.world().edit("statefulsets", "demo-server")["status"].take();
+    rounds(&platform, 3).await;
+    assert!(has_event(&platform, "UnguardedRollout"));
+}
+
+#[tokio::test]
+async fn an_edit_of_the_template_in_a_trial_stops_no_server_while_another_one_is_down() {
+    let platform = settled(unprotected(3)).await;
+    platform.world().change("image", json!("agent:2"));
+    run_until(&platform, "the first turn", |step| {
+        matches!(step, Step::ReplaceServer { .. })
+    })
+    .await;
+    platform
+        .world()
+        .change("updatePolicy", json!({"pauseBefore": "Updating"}));
+    rounds(&platform, 12).await;
+    platform.world().terminate("demo-server-0", false);
+    rounds(&platform, 1).await;
+
+    let mut world = platform.world();
+    let template = &mut world.edit("statefulsets", "demo-server")["spec"]["template"];
+    template["metadata"]["annotations"]["edited"] = json!("by hand");
+    world.turn();
+    let pod = world.get("pods", "demo-server-2").expect("it stays");
+    assert_eq!(pod["spec"]["containers"][0]["image"], "agent:2");
+    assert!(pod["metadata"]["deletionTimestamp"].is_null());
+}
+
+#[tokio::test]
+async fn the_repair_of_a_server_gives_no_turn_to_one_that_is_being_deleted() {
+    let platform = settled(unprotected(3)).await;
+    platform.world().agents.corrupt("demo-server-0");
+    platform.world().kubelet_delay = 12;
+    platform.world().terminate("demo-server-1", false);
+    platform
+        .world()
+        .change("config", json!({"log_file": READ_ONLY}));
+    rounds(&platform, 40).await;
+    assert_eq!(endangered(&platform.world(), "demo-server"), [0]);
 }

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::attempts::Attempts;
 use super::diff::holds;
 use super::objects::Kind;
+use super::trial::CONTROLLER_REVISION;
 use super::{Error, Kube, names, patch_params, pod_status};
 use crate::observe::{Resize, Running};
 use crate::problem::{Blocks, Problem};
@@ -185,7 +186,7 @@ impl Kube {
             && let Some(revision) = &status.update_revision
             && status.observed_generation >= set.metadata.generation
         {
-            labels["controller-revision-hash"] = json!(revision);
+            labels[CONTROLLER_REVISION] = json!(revision);
         }
         let mut attempts = Attempts::default();
         for pod in resized {

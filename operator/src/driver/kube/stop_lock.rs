@@ -65,8 +65,8 @@ pub(crate) async fn acquire(
                 return Ok(set.clone());
             }
         } else if let Some(other) = pods.iter().find(is_pending).filter(|_| age < EXPIRY)
-// The operator keeps its lock while an eviction is refused.
-&& (last.holder == Holder::Plugin || last.uid != pod.metadata.uid)
+            // The operator keeps its lock while an eviction is refused.
+            && (last.holder == Holder::Plugin || last.uid != pod.metadata.uid)
         {
             return Err(Error::Changed(format!(
                 "{} is about to be stopped",

@@ -78,17 +78,18 @@ impl Kube {
         }
     }
 
+    /// Whether the user wants every new pod to get the latest template.
+    pub(super) fn skips_trial(&self) -> bool {
+        let note = self.cluster.annotations().get(names::SKIP_TRIAL);
+        note.is_some_and(|value| value == "true")
+    }
+
     /// Whether the StatefulSet has pods that should come back with the template they have.
     fn is_protected(&self, set: &StatefulSet, observed: &Observed) -> bool {
-        let is_skipped = self
-            .cluster
-            .annotations()
-            .get(names::SKIP_TRIAL)
-            .is_some_and(|value| value == "true");
         replica_count(set) > 0
             && !pod_status::has_bootstrap_template(set)
             && observed.foreign_volumes.is_none()
-            && !is_skipped
+            && !self.skips_trial()
     }
 
     /// Reverts manual changes of a StatefulSet, and gives it the template of the spec.
@@ -137,16 +138,21 @@ impl Kube {
                     let Some(refusal) = error.refusal() else {
                         return Err(error);
                     };
-                    let note = format!(
-                        "a pod that is deleted before its turn gets the new template, too: {refusal}; let the operator patch statefulsets/status"
-                    );
-                    self.objects.warnings.push(("UnguardedRollout", note));
+                    self.warn_unguarded(&format!(
+                        "{refusal}; let the operator patch statefulsets/status"
+                    ));
                     return Ok(true);
                 }
             }
         }
         self.write_trial(mode, Some(&trial), Gate::Closed).await?;
         Ok(true)
+    }
+
+    fn warn_unguarded(&mut self, why: &str) {
+        let note =
+            format!("a pod that is deleted before its turn gets the new template, too: {why}");
+        self.objects.warnings.push(("UnguardedRollout", note));
     }
 
     /// Makes the present template `status.currentRevision`, which under `OnDelete` stays the first one, with `-bootstrap`.
@@ -162,16 +168,26 @@ impl Kube {
         if status.current_revision == status.update_revision {
             return Ok(true);
         }
+        self.set_current_revision(set, status.update_revision.as_deref())
+            .await?;
+        Ok(false)
+    }
+
+    async fn set_current_revision(
+        &self,
+        set: &StatefulSet,
+        revision: Option<&str>,
+    ) -> Result<(), Error> {
         self.check_leadership()?;
         // The controller may overwrite this from its cache. It has to write the generation again, and so shows what it kept.
         let patch = json!({
             "metadata": {"resourceVersion": set.metadata.resource_version},
-            "status": {"currentRevision": status.update_revision, "observedGeneration": 0},
+            "status": {"currentRevision": revision, "observedGeneration": 0},
         });
         let (api, name) = (self.api::<StatefulSet>(), set.name_any());
         api.patch_status(&name, &patch_params(), &Patch::Merge(&patch))
             .await?;
-        Ok(false)
+        Ok(())
     }
 
     /// Ends a trial whose template works in all pods or was reverted, and closes the gate after a turn.
@@ -181,7 +197,7 @@ impl Kube {
         observed: &Observed,
     ) -> Result<(), Error> {
         let set = self.objects.set(mode);
-        let Some((set, trial)) = set.zip(set.and_then(Trial::of)) else {
+        let Some((set, mut trial)) = set.zip(set.and_then(Trial::of)) else {
             return Ok(());
         };
         let revision = pod_status::set_revision(set);
@@ -194,6 +210,19 @@ impl Kube {
             return self.write_trial(mode, None, Gate::Open).await;
         }
         let gate = trial.gate(&self.objects, set, Timestamp::now());
+        if let Some(fallback) = trial.lost_fallback(&self.objects, set) {
+            // Only once: the controller undoes this if the backup lacked the ControllerRevision.
+            if trial.restored == set.metadata.uid {
+                self.warn_unguarded(
+                    "the StatefulSet has lost its former revision; complete or revert the change",
+                );
+            } else {
+                match self.set_current_revision(set, Some(&fallback)).await {
+                    Err(error) if error.refusal().is_none() => return Err(error),
+                    _ => trial.restored = set.uid(),
+                }
+            }
+        }
         self.write_trial(mode, Some(&trial), gate).await
     }
 
@@ -204,6 +233,8 @@ impl Kube {
             return Ok(());
         };
         let gate = trial.give_turn(&self.objects, set, ordinal, Timestamp::now());
+        let gate =
+            gate.ok_or_else(|| Error::Changed("another pod is being replaced".to_owned()))?;
         self.write_trial(mode, Some(&trial), gate).await
     }
 

@@ -14,6 +14,9 @@ use super::objects::{Pools, mounted_files, replica_count};
 use super::observe::KubeObjects;
 use super::{names, pod_status};
 
+/// Label of a pod with the name of its ControllerRevision.
+pub(super) const CONTROLLER_REVISION: &str = "controller-revision-hash";
+
 /// A partition above every ordinal.
 const CLOSED: usize = 1000;
 
@@ -34,6 +37,8 @@ pub(super) struct Trial {
     pub balancer: Option<Pools>,
     /// The pod for which the gate was last [`Gate::Open`].
     turn: Option<Turn>,
+    /// UID of the restored StatefulSet in which `status.currentRevision` was set again.
+    pub restored: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -90,7 +95,6 @@ impl Trial {
         if let Some(failed) = Trial::of(set) {
             return Trial {
                 turn: None,
-
                 ..failed
             };
         }
@@ -104,28 +108,28 @@ impl Trial {
         }
     }
 
-    /// Records that the pod with this ordinal is replaced, and returns the gate for that.
+    /// Records that the pod with this ordinal is replaced, and returns the gate for that. None while that gate would let
+    /// another pod through.
     pub(super) fn give_turn(
         &mut self,
         objects: &KubeObjects,
         set: &StatefulSet,
         ordinal: usize,
         now: Timestamp,
-    ) -> Gate {
+    ) -> Option<Gate> {
         let name = set.name_any();
-        let latest = set
-            .status
-            .as_ref()
-            .and_then(|status| status.update_revision.as_ref());
-        let has_template = |pod: &Pod| pod.labels().get("controller-revision-hash") == latest;
+        let is_updated = |above| {
+            objects
+                .pod(&name, above)
+                .is_some_and(|pod| has_template(set, pod))
+        };
         match Gate::of(set) {
-            Gate::From(first) if first <= ordinal => return Gate::From(first),
+            Gate::From(first) if first <= ordinal => return Some(Gate::From(first)),
             // The controller would delete any other pod above the partition.
-            _ if (ordinal + 1..replica_count(set))
-                .all(|above| objects.pod(&name, above).is_some_and(has_template)) =>
-            {
-                return Gate::From(ordinal);
+            _ if (ordinal + 1..replica_count(set)).all(is_updated) => {
+                return Some(Gate::From(ordinal));
             }
+            _ if is_other_due(objects, set, ordinal, now) => return None,
             _ => {}
         }
         let uid = objects.pod(&name, ordinal).and_then(Pod::uid);
@@ -134,28 +138,92 @@ impl Trial {
             uid,
             since: now,
         });
-        Gate::Open
+        Some(Gate::Open)
     }
 
     /// The gate between turns. It is never wider than the present one.
     pub(super) fn gate(&self, objects: &KubeObjects, set: &StatefulSet, now: Timestamp) -> Gate {
-        let is_pending = |turn: &Turn| match objects.pod(&set.name_any(), turn.ordinal) {
-            Some(pod) => {
-                let agent = pod_status::running(pod, now);
-                pod.metadata.uid == turn.uid && agent.stopping && agent.lost.is_empty()
-            }
-            None => {
-                let is_refused =
-                    pod_status::is_processed(set) && objects.pod_refusal(set).is_some();
-                turn.ordinal < replica_count(set) && !is_refused
-            }
+        let is_pending = |turn: &Turn| {
+            let pod = objects.pod(&set.name_any(), turn.ordinal);
+            pod.is_none_or(|pod| pod.metadata.uid == turn.uid)
+                && is_due(objects, set, turn.ordinal, now)
+                && !is_other_due(objects, set, turn.ordinal, now)
         };
         match Gate::of(set) {
-            Gate::From(ordinal) => Gate::From(ordinal),
+            Gate::From(first) if !exposes_needed_pod(objects, set, first, now) => Gate::From(first),
             Gate::Open if self.turn.as_ref().is_some_and(is_pending) => Gate::Open,
             _ => Gate::Closed,
         }
     }
+
+    /// The ControllerRevision of the pods that await their turn, if the StatefulSet no longer falls back to it. The restore
+    /// of a backup drops the status.
+    pub(super) fn lost_fallback(&self, objects: &KubeObjects, set: &StatefulSet) -> Option<String> {
+        let status = set
+            .status
+            .as_ref()
+            .filter(|_| pod_status::is_processed(set))?;
+        if status.current_revision != status.update_revision
+            || pod_status::set_revision(set) == self.revision
+        {
+            return None;
+        }
+        let name = set.name_any();
+        let mut pods = (0..replica_count(set)).filter_map(|ordinal| objects.pod(&name, ordinal));
+        let waiting = pods.find(|pod| {
+            pod_status::revision(&pod.metadata) == self.revision
+                && !pod_status::has_bootstrap_flag(pod.spec.as_ref())
+        })?;
+        waiting.labels().get(CONTROLLER_REVISION).cloned()
+    }
+}
+
+fn has_template(set: &StatefulSet, pod: &Pod) -> bool {
+    let status = set.status.as_ref();
+    pod.labels().get(CONTROLLER_REVISION)
+        == status.and_then(|status| status.update_revision.as_ref())
+}
+
+/// Whether the controller is about to create the pod with this ordinal.
+fn is_due(objects: &KubeObjects, set: &StatefulSet, ordinal: usize, now: Timestamp) -> bool {
+    let Some(pod) = objects.pod(&set.name_any(), ordinal) else {
+        let is_refused = pod_status::is_processed(set) && objects.pod_refusal(set).is_some();
+        return ordinal < replica_count(set) && !is_refused;
+    };
+    let agent = pod_status::running(pod, now);
+    agent.stopping && agent.lost.is_empty()
+}
+
+/// Whether the controller is about to create a pod with another ordinal, and has not failed at that.
+fn is_other_due(objects: &KubeObjects, set: &StatefulSet, ordinal: usize, now: Timestamp) -> bool {
+    let is_refused =
+        |other| objects.pod_refusal(set).is_some() && objects.pod(&set.name_any(), other).is_none();
+    (0..replica_count(set))
+        .any(|other| other != ordinal && !is_refused(other) && is_due(objects, set, other, now))
+}
+
+/// Whether all turns from ordinal `first` on are over, and one of those pods is ready while another pod is down. After any
+/// edit of the template, the controller deletes the pods above the partition, and ignores the disruption budget.
+fn exposes_needed_pod(
+    objects: &KubeObjects,
+    set: &StatefulSet,
+    first: usize,
+    now: Timestamp,
+) -> bool {
+    let name = set.name_any();
+    let staying = |ordinal: usize| {
+        let pod = objects.pod(&name, ordinal);
+        pod.filter(|pod| pod.metadata.deletion_timestamp.is_none())
+    };
+    let updated: Option<Vec<&Pod>> = (first..replica_count(set))
+        .map(|ordinal| staying(ordinal).filter(|pod| has_template(set, pod)))
+        .collect();
+    let updated = updated.unwrap_or_default();
+    let is_one_down = (0..first).any(|ordinal| !staying(ordinal).is_some_and(pod_status::is_ready))
+        || updated
+            .iter()
+            .any(|pod| pod_status::start_problem(pod, now).is_some());
+    is_one_down && updated.into_iter().any(pod_status::is_ready)
 }
 
 /// The revision that a pod counts as having while it does not exist: the former one if a turn could help it.
