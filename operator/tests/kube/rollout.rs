@@ -67,6 +67,11 @@ pub(crate) async fn replace_at_once(platform: &FakeKube, servers: usize) -> usiz
     results.iter().flatten().count()
 }
 
+fn skip_trial(world: &mut World) {
+    let metadata = &mut world.edit("consulclusters", PLACE.1)["metadata"];
+    metadata["annotations"]["consulcluster.dev/skip-trial"] = json!("true");
+}
+
 fn has_event(platform: &FakeKube, reason: &str) -> bool {
     platform.world().events.iter().any(|event| event == reason)
 }
@@ -239,8 +244,7 @@ async fn a_change_that_works_in_one_server_reaches_no_other_before_its_turn_unle
     platform.world().change("image", json!("agent:2"));
     run_until(&platform, "the second turn", |_| next_image(1) == "agent:2").await;
     assert_eq!([0, 2].map(next_image), ["agent:1", "agent:2"]);
-    platform.world().edit("consulclusters", PLACE.1)["metadata"]["annotations"]["consulcluster.dev/skip-trial"] =
-        json!("true");
+    skip_trial(&mut platform.world());
     rounds(&platform, 1).await;
     assert_eq!(next_image(0), "agent:2");
 }
@@ -309,4 +313,24 @@ async fn the_repair_of_a_server_gives_no_turn_to_one_that_is_being_deleted() {
         .change("config", json!({"log_file": READ_ONLY}));
     rounds(&platform, 40).await;
     assert_eq!(endangered(&platform.world(), "demo-server"), [0]);
+}
+
+#[tokio::test]
+async fn a_change_for_pods_without_their_stateful_set_stalls_with_remedies_that_work() {
+    let platform = settled(unprotected(1)).await;
+    platform.world().remove("statefulsets", "demo-server");
+    platform
+        .world()
+        .change("config", json!({"enable_debug": true}));
+    rounds(&platform, 3).await;
+    let said = platform.world().condition("Stalled");
+    assert!(said.contains("skip-trial=true"), "{said}");
+
+    let reverted = platform.fork();
+    revert(&mut reverted.world(), "config");
+    skip_trial(&mut platform.world());
+    for platform in [platform, reverted] {
+        settle(&platform).await;
+        assert_eq!(platform.world().list("statefulsets").count(), 1);
+    }
 }

@@ -332,6 +332,12 @@ impl Kube {
     async fn replace(&mut self, server: &str) -> Result<(), Error> {
         let number = self.number(server)?;
         let Some(set) = &self.objects.servers else {
+            if self.orphans().next().is_some() {
+                return Err(Error::Incomplete(format!(
+                    "the StatefulSet was deleted, and a new one would give the changed spec to all pods: revert the change until it is back, or annotate the cluster with {}=true",
+                    names::SKIP_TRIAL
+                )));
+            }
             return changed("the StatefulSet was deleted");
         };
         if pod_status::has_bootstrap_template(set) {

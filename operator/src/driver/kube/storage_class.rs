@@ -73,7 +73,7 @@ impl Kube {
             )
             .await?;
         } else if let Some(last) = self.orphans().map(|(ordinal, _)| ordinal).max()
-            && keeps_pods()?
+            && (self.skips_trial() || keeps_pods()?)
         {
             self.scale(Mode::Server, self.with_volumes().max(last + 1))
                 .await?;
