@@ -334,3 +334,20 @@ async fn a_change_for_pods_without_their_stateful_set_stalls_with_remedies_that_
         assert_eq!(platform.world().list("statefulsets").count(), 1);
     }
 }
+
+#[tokio::test]
+async fn a_configuration_that_outgrows_its_copies_gets_a_config_map_that_fits() {
+    let platform = settled(unprotected(1)).await;
+    let services = json!([{"name": "web", "tags": ["x".repeat(150_000)]}]);
+    platform
+        .world()
+        .change("config", json!({"services": services}));
+    settle(&platform).await;
+    let world = platform.world();
+    assert_eq!(world.used("services"), [services]);
+    assert!(
+        world
+            .list("configmaps")
+            .all(|map| map.to_string().len() < 1 << 20)
+    );
+}

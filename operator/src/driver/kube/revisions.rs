@@ -225,7 +225,7 @@ impl Kube {
             let is_in_use = !needed.insert(name.clone());
             let live = self.config_map(name);
             let data = live.and_then(|live| live.data.as_ref());
-            let mut object = objects::config_files(&self.cluster, wanted.role, name, data);
+            let mut object = objects::config_files(&self.cluster, wanted.role, name);
             match (data.filter(|_| is_in_use), &first) {
                 (Some(_), _) if observed.hibernation.is_some() => continue,
                 (Some(data), Some(first)) if wanted.role == PodRole::Servers => {

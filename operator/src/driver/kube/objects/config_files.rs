@@ -38,6 +38,33 @@ fn has_copies(cluster: &ConsulCluster, role: PodRole) -> bool {
     role.is_server() && support::config_text(cluster).len() <= COPY_BYTES_MAX
 }
 
+/// The revision of the servers. Those that read the common copy have other arguments, so they need another label and
+/// ConfigMap. A template from before release 0.5.0 keeps its label.
+pub(super) fn server_revision(
+    cluster: &ConsulCluster,
+    revision: Revision,
+    live: Option<Live<'_>>,
+) -> Revision {
+    if has_copies(cluster, PodRole::Servers)
+        || keeps_shared(&revision.label(&mut json!({}), live), live)
+    {
+        return revision;
+    }
+    let other = |hash: &str| crate::plan::hash(&format!("{hash} {COMMON}"));
+    Revision {
+        current: other(&revision.current),
+        former: other(&revision.former),
+        without_resources: other(&revision.without_resources),
+    }
+}
+
+/// Whether the live template has this label, and reads the shared ConfigMap.
+fn keeps_shared(label: &str, live: Option<Live<'_>>) -> bool {
+    live.is_some_and(|(_, live)| {
+        mounted_files(live.spec.as_ref()).is_none() && pod_status::template_revision(live) == label
+    })
+}
+
 /// The ConfigMap of a revision that the pod mounts. None for a pod from before release 0.5.0, which reads the shared one.
 pub(crate) fn mounted_files(pod: Option<&PodSpec>) -> Option<&str> {
     let volume = pod?
@@ -64,10 +91,8 @@ pub(super) fn mount(
     live: Option<Live<'_>>,
 ) {
     let template = &mut workload["spec"]["template"];
-    if let Some((_, live)) = live
-        && mounted_files(live.spec.as_ref()).is_none()
-        && template["metadata"]["labels"][names::REVISION] == pod_status::template_revision(live)
-    {
+    let label = template["metadata"]["labels"][names::REVISION].as_str();
+    if keeps_shared(label.unwrap_or_default(), live) {
         return;
     }
     let name = own_name(cluster);
@@ -108,7 +133,11 @@ pub(super) fn mount(
             file_names(copy).map(|file| json!(format!("-config-file={MOUNT}/{file}"))),
         );
     }
-    // Part of the owner by which an agent recognises a copied volume.
+    add_namespace(agent, cluster);
+}
+
+/// Gives a container the variable `POD_NAMESPACE`: part of the owner by which an agent recognises a copied volume.
+pub(super) fn add_namespace(agent: &mut Value, cluster: &ConsulCluster) {
     let variable = json!("POD_NAMESPACE");
     if !cluster
         .spec
@@ -124,20 +153,15 @@ pub(super) fn mount(
     }
 }
 
-/// The ConfigMap with the configuration of the spec in every copy. It keeps the copies that `live` has.
-pub(crate) fn config_files(
-    cluster: &ConsulCluster,
-    role: PodRole,
-    name: &str,
-    live: Option<&Data>,
-) -> Object {
+/// The ConfigMap with the configuration of the spec in every copy.
+pub(crate) fn config_files(cluster: &ConsulCluster, role: PodRole, name: &str) -> Object {
     let kind = Kind::ConfigMap;
     let mut value = kind.object(cluster, name);
     value["metadata"]["labels"][names::ROLE] = json!(role.role());
     let hash = support::live_settings_text(cluster).unwrap_or_else(|| "{}".to_owned());
     let texts = [hash, support::config_text(cluster)];
     let mut copies = vec![file_names(COMMON)];
-    if has_copies(cluster, role) || live.is_some_and(|data| data.len() > texts.len()) {
+    if has_copies(cluster, role) {
         copies.extend((0..MAX_SERVERS).map(file_names));
     }
     for (file, text) in copies

@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 
+use super::config_files::add_namespace;
 use super::pod_template::{PodRole, push, unnamed};
 use super::{Kind, Object, names, own_name, support};
 use crate::backup::job::REPORT;
@@ -113,6 +114,7 @@ fn template(cluster: &ConsulCluster, image: &str, role: PodRole, size: CheckSize
     }
     push(&mut pod["volumes"], json!({"name": "data", "emptyDir": {}}));
     pod["containers"] = json!([container(&agent["spec"]["containers"][0], size)]);
+    add_namespace(&mut pod["containers"][0], &cluster);
     json!({"metadata": metadata, "spec": pod})
 }
 

@@ -13,6 +13,7 @@ use crate::driver::kube::trial;
 /// applied.
 pub(crate) fn first_server(cluster: &ConsulCluster, image: &str) -> Object {
     let (template, revision) = template(cluster, image, PodRole::FirstServer);
+    let revision = config_files::server_revision(cluster, revision, None);
     let keep = json!({"whenDeleted": "Retain", "whenScaled": "Retain"});
     let mut object = set(cluster, template, 1, keep);
     revision.label(&mut object.value, None);
@@ -54,6 +55,7 @@ pub(crate) fn servers(
         object.value["spec"]["volumeClaimTemplates"] = json!(claims);
     }
     let existing = live.and_then(live_set);
+    let revision = config_files::server_revision(cluster, revision, existing);
     let label = revision.label(&mut object.value, existing);
     if cluster.spec.resources.is_some() {
         revision.note_resizable(&mut object.value, &label, existing);
