@@ -10,6 +10,7 @@ mod apply;
 mod attempts;
 pub(crate) mod client;
 pub(crate) mod converge;
+mod daemon_trial;
 mod data_copy;
 mod defaults;
 mod diff;
@@ -488,6 +489,7 @@ impl Driver for Kube {
         };
         let foreign_volumes = self.observe_volumes(&answers).await?;
         self.objects.wanted = self.wanted_revisions()?;
+        self.objects.daemon_failure = Box::pin(self.observe_daemon_trial()).await?;
         if foreign_volumes.is_none() {
             self.objects.image_check = Box::pin(self.observe_checks(&answers)).await?;
         }

@@ -351,3 +351,41 @@ async fn a_configuration_that_outgrows_its_copies_gets_a_config_map_that_fits() 
             .all(|map| map.to_string().len() < 1 << 20)
     );
 }
+
+#[tokio::test]
+async fn the_daemon_set_has_its_former_template_while_a_pod_fails_with_the_new_one() {
+    let mut spec = unprotected(1);
+    spec["clientDaemonSet"] = json!(true);
+    let platform = settled(spec).await;
+    let next_pod = || {
+        let mut world = platform.world();
+        let mut pod = world.edit("daemonsets", "demo-client-agent")["spec"]["template"].clone();
+        pod["metadata"]["name"] = json!("demo-client-worker");
+        pod
+    };
+    platform.world().node_agents = (2, 3);
+    platform.world().admission = Admission::FullQuota;
+    platform.world().change("config", json!({SERVER_KEY: {}}));
+    settle(&platform).await;
+    let failing = next_pod();
+    platform
+        .world()
+        .store("pods", "demo-client-worker", failing);
+    rounds(&platform, 3).await;
+    let former = next_pod();
+    assert!(platform.world().would_start(&former));
+    let said = platform.world().condition("Reconciling");
+    assert!(said.contains("demo-client-worker does not start"), "{said}");
+
+    platform
+        .world()
+        .change("config", json!({"enable_debug": true}));
+    settle(&platform).await;
+    assert_ne!(next_pod()["metadata"], former["metadata"]);
+    platform.world().node_agents = (3, 3);
+    rounds(&platform, 4).await;
+    let world = platform.world();
+    let set = world.get("daemonsets", "demo-client-agent").unwrap();
+    assert_eq!(set["spec"]["updateStrategy"]["type"], "RollingUpdate");
+    assert_eq!(world.list("configmaps").count(), 3);
+}

@@ -40,6 +40,8 @@ pub struct SupportState {
     /// Whether the agents of the DaemonSet may have a change: all servers have it, or there is
     /// no DaemonSet.
     daemon_follows: bool,
+    /// Whether a pod of the DaemonSet does not start with a change.
+    daemon_fails: bool,
     /// Sizes of the volumes, which the spec may ask to grow.
     volumes: VolumeSizes,
     /// Whether the servers are stopped by `spec.hibernate`, or are starting again after it.
@@ -90,6 +92,7 @@ impl Kube {
             whole,
             daemon_follows: !self.cluster.spec.client_daemon_set
                 || self.servers_are_updated(observed),
+            daemon_fails: self.objects.daemon_failure.is_some(),
             volumes: self.objects.volume_sizes(&self.name),
             hibernated: observed.hibernation.is_some(),
             balancers: self.objects.balancers.clone(),
@@ -165,7 +168,7 @@ impl Kube {
             let set = set.and_then(|all| all.get(&names::client_agent(&self.name)));
             let set = set.and_then(|set| DaemonSet::deserialize(&set.value).ok());
             if wanted.daemon_follows || (set.is_none() && !wanted.has_unchecked) {
-                let daemon = objects::client_daemon(&self.cluster, &self.image()?, set.as_ref());
+                let daemon = self.wanted_daemon(set.as_ref())?;
                 let result = self.apply_support_object(&daemon, &live, wanted.whole);
                 attempts.note(result.await)?;
             }

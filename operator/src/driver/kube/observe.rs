@@ -59,6 +59,8 @@ pub(super) struct KubeObjects {
     pub daemon_set: Option<DaemonSet>,
     /// Why one of its pods is pending.
     pub daemon_problem: Option<String>,
+    /// Why one of its pods does not start with the template that is on trial.
+    pub daemon_failure: Option<String>,
     /// Pods that copy the data of another cluster.
     pub copies: Vec<Pod>,
     /// State of that copy.

@@ -7,6 +7,7 @@ use kube::ResourceExt as _;
 use kube::api::PropagationPolicy;
 
 use super::attempts::Attempts;
+use super::daemon_trial::former_template;
 use super::objects::{self, Kind, Object, PodRole, mounted_files};
 use super::trial::Trial;
 use super::{Error, Kube, names, ownership, pod_status};
@@ -162,12 +163,17 @@ impl Kube {
         let sets = sets
             .map(Trial::next)
             .map(|trial| (trial.revision, trial.files));
-        let daemon = self.daemon_template().map(|one| {
-            (
-                pod_status::template_revision(one),
-                mounted_files(one.spec.as_ref()).map(str::to_owned),
-            )
-        });
+        let former = self.objects.daemon_set.as_ref().and_then(former_template);
+        let daemon = self
+            .daemon_template()
+            .into_iter()
+            .chain(&former)
+            .map(|one| {
+                (
+                    pod_status::template_revision(one),
+                    mounted_files(one.spec.as_ref()).map(str::to_owned),
+                )
+            });
         self.objects
             .pods
             .iter()

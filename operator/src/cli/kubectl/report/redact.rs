@@ -131,7 +131,8 @@ impl Redactor {
                 // Who wrote which field, in more lines than the object itself.
                 "managedFields" => continue,
                 // A copy of the object.
-                "kubectl.kubernetes.io/last-applied-configuration" => value = REDACTED.into(),
+                "kubectl.kubernetes.io/last-applied-configuration"
+                | crate::names::FORMER_TEMPLATE => value = REDACTED.into(),
                 "token" if CODES.contains(&parent) => self.value(&name, &mut value),
                 _ if names_secret(&name) => self.hide(&mut value),
                 _ => self.value(&name, &mut value),
