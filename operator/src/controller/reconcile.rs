@@ -261,6 +261,13 @@ fn carry_out<'a>(
             let why = crate::plan::explain(step);
             tracing::info!(namespace = key.0, cluster = key.1, why, "{step}");
         }
+        if matches!(
+            step,
+            Step::Stalled(_) | Step::Wait(Waiting::PausedBefore(_))
+        ) && driver.may_change()
+        {
+            Box::pin(driver.repair_tokens(observed)).await;
+        }
         let done = match step {
             // Nothing else is left to do while data is copied.
             Step::Steady
@@ -275,7 +282,7 @@ fn carry_out<'a>(
                 driver.renew_due_certificates(observed).await
             }
             Step::Wait(Waiting::Token { .. }) if driver.may_change() => {
-                driver.create_token_in_primary(observed).await;
+                driver.regain_access(observed).await;
                 driver.renew_due_certificates(observed).await
             }
             // The cluster may serve like this for months.

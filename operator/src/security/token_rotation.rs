@@ -28,7 +28,7 @@ pub(crate) struct State {
     /// Those that are being created.
     next: Option<Pair>,
     /// Former ones, which the restore of a snapshot may bring back.
-    revoked: Vec<String>,
+    pub revoked: Vec<String>,
     /// The value of `spec.acl.tokenSecretRef` that was last acted on.
     given: Option<String>,
     /// Whether the servers have yet to be told to restart.
@@ -93,6 +93,26 @@ impl State {
         }
     }
 
+    /// The revoked tokens that exist, and are this datacenter's.
+    fn left_over<'a>(&self, known: &'a [KnownToken]) -> Vec<&'a KnownToken> {
+        let own = known.iter().filter(|token| !token.is_borrowed);
+        own.filter(|token| self.revoked.contains(&token.secret.0))
+            .collect()
+    }
+
+    /// The next change that creates a missing token or revokes a former one. Neither needs a restart.
+    pub(crate) fn repair(&self, known: &[KnownToken]) -> Option<TokenOp> {
+        let is_missing = |secret: &&String| known.iter().all(|token| token.secret.0 != **secret);
+        if let Some(missing) = self.needed().into_iter().find(is_missing) {
+            return Some(TokenOp::Create(missing.clone()));
+        }
+        let valid = self
+            .left_over(known)
+            .into_iter()
+            .find(|token| token.has_permissions)?;
+        Some(TokenOp::Revoke(valid.accessor.clone()))
+    }
+
     /// The secrets to look up for [`Evidence::management_tokens`].
     pub(crate) fn watched(&self) -> Vec<&String> {
         self.needed().into_iter().chain(&self.revoked).collect()
@@ -152,21 +172,8 @@ pub(super) fn next(
             "the operator gets a token of its own".to_owned(),
         ));
     };
-    if let Some(missing) = state
-        .needed()
-        .into_iter()
-        .find(|secret| find(secret).is_none())
-    {
-        return Some(Action::Token(TokenOp::Create(missing.clone())));
-    }
-    let revoked: Vec<_> = state
-        .revoked
-        .iter()
-        .filter_map(find)
-        .filter(|token| !token.is_borrowed)
-        .collect();
-    if let Some(token) = revoked.iter().find(|token| token.has_permissions) {
-        return Some(Action::Token(TokenOp::Revoke(token.accessor.clone())));
+    if let Some(op) = state.repair(known) {
+        return Some(Action::Token(op));
     }
     let lacks_permissions =
         |next: &mut Pair| find(&next.management).is_some_and(|token| !token.is_management);
@@ -214,7 +221,7 @@ pub(super) fn next(
             "the management token stays, because the requested one is in use or was revoked"
         }
     } else {
-        let left = revoked.first()?;
+        let left = *state.left_over(known).first()?;
         return Some(Action::Token(TokenOp::Delete(left.accessor.clone())));
     };
     kept.tokens.rotation = Some(state);

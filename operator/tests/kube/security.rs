@@ -192,6 +192,28 @@ async fn a_replaced_management_token_stays_revoked_after_a_restore_and_an_edit()
 }
 
 #[tokio::test]
+async fn a_restore_before_the_restarts_of_a_rotation_revives_no_token() {
+    let platform = FakeKube::new(json!({"servers": 1}));
+    let token = || platform.world().secret("demo-security", "token").unwrap();
+    rest(&platform).await;
+    annotate(&platform, "consulcluster.dev/rotate-token", "1");
+    rest(&platform).await;
+    let old = token();
+    let snapshot = platform.world().consul.clone();
+    platform
+        .world()
+        .change("updatePolicy", json!({"pauseBefore": "Updating"}));
+    annotate(&platform, "consulcluster.dev/rotate-token", "2");
+    run_until(&platform, "the pause", |step| matches!(step, Step::Wait(_))).await;
+
+    platform.world().consul = snapshot;
+    rounds(&platform, 5).await;
+    let consul = platform.world().consul.clone();
+    assert!(consul.is_management(&token()), "{}", platform.why());
+    assert!(consul.has_token(&old) && !consul.is_management(&old));
+}
+
+#[tokio::test]
 async fn a_recreated_resource_adopts_its_keys_with_its_volumes() {
     let platform = FakeKube::new(json!({"servers": 3}));
     rest(&platform).await;

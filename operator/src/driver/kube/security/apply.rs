@@ -145,34 +145,49 @@ impl Kube {
             .map(drop)
     }
 
-    /// Creates the operator's management token in the primary datacenter, with the replication token: a secondary
-    /// datacenter creates no initial one. Does nothing without a replication token. Safe to repeat.
-    pub async fn create_token_in_primary(&self, observed: &Observed) {
+    /// Revokes a former management token that a restore has brought back, in a cluster that may not be steady for long.
+    pub async fn repair_tokens(&self, observed: &Observed) {
+        if let Some(secrets) = &self.secrets
+            && let Some(state) = &secrets.tokens.rotation
+            && secrets.stages.acl == Stage::Full
+            && !state.revoked.is_empty()
+            && observed.foreign_volumes.is_none()
+            && let Some(known) = self.management_tokens(observed, secrets).await
+            && let Some(op) = state.repair(&known)
+            && let Err(error) = self.change_token(observed, &op).await
+        {
+            tracing::warn!(cluster = self.name, %error, "cannot change a management token");
+        }
+    }
+
+    /// Creates the management token that the leader does not know. Safe to repeat.
+    ///
+    /// A secondary datacenter creates no initial one, so the replication token does it. After a restore, a leader that has not
+    /// restarted since a rotation only knows a former one.
+    pub async fn regain_access(&self, observed: &Observed) {
         let exported = self
             .secrets
             .as_ref()
             .and_then(|secrets| secrets.federation.replication_token.clone());
         let replication =
             exported.or_else(|| Some(security::AgentAcl::of(&self.cluster.spec).replication?.0));
-        let (Some(secrets), Some(replication), Ok(())) =
-            (&self.secrets, replication, self.check_leadership())
-        else {
+        let (Some(secrets), Ok(())) = (&self.secrets, self.check_leadership()) else {
             return;
         };
-        let (path, body) = (
-            "/v1/acl/token",
-            self.management_token(&secrets.tokens.management),
-        );
-        // It is refused until the replication has started, and once the token exists.
-        match self
-            .ask_leader(observed, Method::PUT, path, body, Some(&replication))
-            .await
-        {
-            Ok(_) => tracing::info!(
-                cluster = self.name,
-                "created the operator's token in the primary datacenter"
-            ),
-            Err(error) => tracing::debug!(cluster = self.name, %error, "cannot create a token"),
+        let mut tokens = Vec::from_iter(replication);
+        if let Some(state) = &secrets.tokens.rotation {
+            tokens.extend_from_slice(&state.revoked);
+        }
+        for token in tokens {
+            let body = self.management_token(&secrets.tokens.management);
+            let created =
+                self.ask_leader(observed, Method::PUT, "/v1/acl/token", body, Some(&token));
+            // It is refused until the replication has started, and once the token exists.
+            let Err(error) = created.await else {
+                tracing::info!(cluster = self.name, "created the management token");
+                return;
+            };
+            tracing::debug!(cluster = self.name, %error, "cannot create a token");
         }
     }
 

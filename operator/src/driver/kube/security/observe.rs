@@ -85,7 +85,7 @@ impl Kube {
     }
 
     /// None if the leader does not say of each token whether it exists.
-    async fn management_tokens(
+    pub(super) async fn management_tokens(
         &self,
         observed: &Observed,
         secrets: &ClusterSecrets,
