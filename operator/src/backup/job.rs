@@ -146,6 +146,21 @@ pub(crate) fn job(request: &JobRequest<'_>) -> Value {
     })
 }
 
+/// Lets a Job of this cluster use the operator's own token, to which no limit on the shared one applies.
+pub(crate) fn use_operator_token(job: &mut Value, cluster: &str) {
+    let shared = token_variable(cluster, agent_files::TOKEN);
+    let env = job["spec"]["template"]["spec"]["containers"][0]["env"].as_array_mut();
+    if let Some(variable) = env.into_iter().flatten().find(|one| **one == shared) {
+        *variable = token_variable(cluster, agent_files::OPERATOR_TOKEN);
+    }
+}
+
+/// A reference, so that only the Secret contains the token.
+fn token_variable(cluster: &str, key: &str) -> Value {
+    let from = json!({"name": names::agent_secrets(cluster, true), "key": key});
+    json!({"name": "CONSUL_HTTP_TOKEN", "valueFrom": {"secretKeyRef": from}})
+}
+
 fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Value {
     let mut volumes = Vec::new();
     let mut mounts = Vec::new();
@@ -167,9 +182,7 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Value
         env.push(json!({"name": "CONSUL_TLS_SERVER_NAME", "value": name}));
     }
     if is_for_cluster && security::stages(request.cluster).acl > Stage::Disabled {
-        // A reference, so that only the Secret contains the token.
-        let from = json!({"name": names::agent_secrets(cluster, true), "key": agent_files::TOKEN});
-        env.push(json!({"name": "CONSUL_HTTP_TOKEN", "valueFrom": {"secretKeyRef": from}}));
+        env.push(token_variable(cluster, agent_files::TOKEN));
     }
     let destination = &request.location.destination;
     if let Some(claim) = &destination.pvc {

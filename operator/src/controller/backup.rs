@@ -32,7 +32,9 @@ use crate::crd::{
 };
 use crate::driver::kube::client::watch_settings;
 use crate::driver::kube::events::ClusterEvent;
-use crate::driver::kube::{Error, Shared, foreign_service, patch_params, pod_refusal, post_params};
+use crate::driver::kube::{
+    Error, Shared, find_server, foreign_service, patch_params, pod_refusal, post_params,
+};
 use crate::problem::Problem;
 
 mod records;
@@ -239,7 +241,9 @@ impl Worker {
         match &decision.action {
             snapshot::JobAction::Nothing => {}
             snapshot::JobAction::Create(job) => {
-                self.create::<Job>(namespace, job).await?;
+                self.create_job(namespace, cluster.as_ref(), job.clone())
+                    .boxed()
+                    .await?;
                 tracing::info!(namespace, snapshot = name, "snapshot started");
             }
             snapshot::JobAction::Delete { uid } => {
@@ -396,7 +400,11 @@ impl Worker {
         });
         match &decision.action {
             restore::JobAction::Nothing => {}
-            restore::JobAction::CreateSuspended(job) => self.create::<Job>(namespace, job).await?,
+            restore::JobAction::CreateSuspended(job) => {
+                self.create_job(namespace, cluster.as_ref(), job.clone())
+                    .boxed()
+                    .await?
+            }
             restore::JobAction::Resume { uid } => {
                 self.resume(namespace, &job::name(&job_owner), uid).await?;
                 tracing::info!(namespace, restore = name, "restore started");
@@ -570,6 +578,22 @@ impl Worker {
         Ok(schedule.map_or_else(Vec::new, |schedule| {
             schedule::retire(&schedule.spec.retention, &made, found, (self.now)())
         }))
+    }
+
+    /// Creates the Job of a snapshot or restore, with the operator's own token if the cluster knows that.
+    async fn create_job(
+        &self,
+        namespace: &str,
+        cluster: Option<&ConsulCluster>,
+        mut job: Value,
+    ) -> Result<(), Error> {
+        if let Some(cluster) = cluster
+            && let Ok(server) = find_server(&self.shared.client, namespace, cluster).await
+            && self.shared.agents.with_own_token(&server).await.is_some()
+        {
+            job::use_operator_token(&mut job, &cluster.name_any());
+        }
+        self.create::<Job>(namespace, &job).await
     }
 
     /// Creates an object. Succeeds if one with that name exists.

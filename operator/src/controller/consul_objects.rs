@@ -201,7 +201,8 @@ impl Worker {
             return Ok(connection);
         }
         let server = find_server(&self.shared.client, namespace, cluster).await?;
-        let connection = self.shared.agents.connect(server)?;
+        let own = self.shared.agents.with_own_token(&server).await;
+        let connection = self.shared.agents.connect(own.unwrap_or(server))?;
         Ok(self.connections.insert(namespace, &name, now, connection))
     }
 

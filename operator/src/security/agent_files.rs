@@ -18,6 +18,8 @@ pub(crate) const MOUNT: &str = "/consul/secure";
 pub(crate) const AUTHORITIES: &str = "ca.pem";
 /// File with the management token, only in server pods, for administrators.
 pub(crate) const TOKEN: &str = "token";
+/// File with the operator's own token, for its Jobs.
+pub(crate) const OPERATOR_TOKEN: &str = "operator.token";
 
 /// The stages that have files.
 const STAGES: [Stage; 3] = [Stage::Prepared, Stage::Outgoing, Stage::Full];
@@ -49,8 +51,9 @@ pub(crate) fn data(secrets: &ClusterSecrets, server: bool) -> Map<String, Value>
     }
     if server {
         put(TOKEN, &secrets.tokens.management);
-        // For the rebuild of a lost Secret.
         if let Some(state) = &secrets.tokens.rotation {
+            put(OPERATOR_TOKEN, &state.current.operator);
+            // For the rebuild of a lost Secret.
             put(token_rotation::FILE, &json!(state).to_string());
         }
     }

@@ -218,7 +218,7 @@ async fn a_snapshot_is_taken_by_one_job_and_reports_its_content() {
     let env = pod["containers"][0]["env"].as_array().unwrap();
     let token = env.iter().find(|v| v["name"] == "CONSUL_HTTP_TOKEN");
     let token = token.unwrap();
-    assert_eq!(token["valueFrom"]["secretKeyRef"]["key"], "token");
+    assert_eq!(token["valueFrom"]["secretKeyRef"]["key"], "operator.token");
     assert_eq!(pod["containers"][0]["image"], "agent:1");
     assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
     assert_eq!(job["metadata"]["ownerReferences"][0]["uid"], uid);

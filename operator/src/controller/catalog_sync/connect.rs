@@ -128,7 +128,8 @@ impl Task {
     async fn server(&self) -> Result<(ConsulCluster, Target), Blocker> {
         let cluster = self.serving_cluster().await?;
         let server = find_server(&self.client(), &self.key.namespace, &cluster).await?;
-        Ok((cluster, server))
+        let own = self.worker.shared.agents.with_own_token(&server).await;
+        Ok((cluster, own.unwrap_or(server)))
     }
 
     fn client_of(&self, server: Target) -> Result<Consul, Blocker> {

@@ -278,6 +278,19 @@ impl Agents {
         bounded(&target, CALL_TIME_MAX, call).await
     }
 
+    /// Whether the agent confirms that this token exists.
+    pub(crate) async fn knows_token(&self, target: &Target, token: &str) -> bool {
+        let own = self.call(target, Method::GET, TOKEN_SELF, String::new(), Some(token));
+        Box::pin(own).await.is_ok()
+    }
+
+    /// The same agent with the operator's own token. None if that does not exist, for example just after a restore.
+    pub(crate) async fn with_own_token(&self, target: &Target) -> Option<Target> {
+        let token = target.credentials.operator.as_ref()?;
+        let is_known = self.knows_token(target, token).await;
+        is_known.then(|| target.with_token(token))
+    }
+
     fn way(&self, target: &Target) -> Result<Way, String> {
         let (address, credentials) = (&target.address, &target.credentials);
         match self.reach {

@@ -27,7 +27,7 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(10);
 const REMOTE_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Kube {
-    fn leader_target(&self, observed: &Observed) -> Option<Target> {
+    pub(super) fn leader_target(&self, observed: &Observed) -> Option<Target> {
         let leader = ClusterState::new(&self.desired, observed).leader?.slot;
         let mut targets = self.targets().into_iter();
         targets.find(|target| target.node == leader.name)

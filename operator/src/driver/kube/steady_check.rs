@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use agent_types::Secret as Token;
 use futures::future::try_join_all;
-use http::Method;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 
@@ -69,9 +68,7 @@ impl SteadyCheck {
         let (Some(token), Some(leader)) = (&self.agent_token, leader) else {
             return true;
         };
-        let path = "/v1/acl/token/self";
-        let own = agents.call(leader, Method::GET, path, String::new(), Some(&token.0));
-        own.await.is_ok()
+        agents.knows_token(leader, &token.0).await
     }
 
     /// An error counts as a change; the full reconciliation reports it.

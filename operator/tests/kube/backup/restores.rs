@@ -304,3 +304,32 @@ async fn a_failed_initial_restore_keeps_the_cluster_from_being_ready() {
             .starts_with("True")
     );
 }
+
+/// The variable with that name in the Job of a new restore.
+async fn variable_of_restore(scene: &Scene, name: &str) -> Value {
+    let source = json!({"destination": claim(), "file": "other.snap"});
+    let spec = json!({"cluster": "demo", "source": source});
+    scene.make("ConsulRestore", "back", spec);
+    scene.restore("back").await;
+    let env = scene.job()["spec"]["template"]["spec"]["containers"][0]["env"].take();
+    let mut env = env.as_array().unwrap().iter();
+    env.find(|one| one["name"] == name).unwrap().clone()
+}
+
+#[tokio::test]
+async fn a_job_has_the_operators_token_unless_a_restore_has_removed_it() {
+    let scene = Scene::new(json!({"servers": 1})).await;
+    let restored = Scene::of(scene.platform.fork());
+    restored.platform.world().consul.forget_acls();
+    for (scene, key) in [(scene, "operator.token"), (restored, "token")] {
+        let token = variable_of_restore(&scene, "CONSUL_HTTP_TOKEN").await;
+        assert_eq!(token["valueFrom"]["secretKeyRef"]["key"], key);
+        assert!(
+            scene
+                .platform
+                .world()
+                .secret("demo-server-secure", key)
+                .is_some()
+        );
+    }
+}

@@ -11,7 +11,6 @@ use super::super::objects::{Kind, Object};
 use super::super::{Error, Kube, objects};
 use crate::crd::Stage;
 use crate::observe::Observed;
-use crate::plan::ClusterState;
 use crate::security::token_rotation::TokenOp;
 use crate::security::{self, Action, KeyOp};
 
@@ -234,9 +233,7 @@ impl Kube {
             self.call_leader(observed, Method::PUT, "/v1/acl/policy", policy.to_string())
                 .await?;
         }
-        let path = "/v1/acl/token/self";
-        let own = self.ask_leader(observed, Method::GET, path, String::new(), Some(secret));
-        if own.await.is_err() {
+        if !self.knows_token(observed, secret).await {
             // All datacenters store their tokens in the primary, where `remove-datacenter` has to find them.
             let description = match self.desired.secondary_of {
                 Some(_) => format!("{description} in datacenter {}", self.desired.datacenter),
@@ -279,17 +276,11 @@ impl Kube {
         body: String,
         token: Option<&str>,
     ) -> Result<String, Error> {
-        let state = ClusterState::new(&self.desired, observed);
-        let leader = state.leader.map(|leader| leader.slot.name.clone());
-        let targets = self.targets();
-        let found = targets
-            .iter()
-            .find(|target| Some(&target.node) == leader.as_ref());
-        let Some(target) = found else {
+        let Some(target) = self.leader_target(observed) else {
             return Err(Error::Changed("there is no leader any more".to_owned()));
         };
         let token = token.filter(|_| security::stages(&self.cluster).acl > Stage::Disabled);
-        let said = self.shared.agents.call(target, method, path, body, token);
+        let said = self.shared.agents.call(&target, method, path, body, token);
         Ok(said.await?)
     }
 }

@@ -50,18 +50,8 @@ impl Kube {
         }
         evidence.outside = outside(observed, &own);
         if secrets.stages.acl > Stage::Disabled {
-            let mut known = true;
-            for token in [&secrets.tokens.agent, &secrets.tokens.dns] {
-                let said = self.ask_leader(
-                    observed,
-                    Method::GET,
-                    TOKEN_SELF,
-                    String::new(),
-                    Some(token),
-                );
-                known &= said.await.is_ok();
-            }
-            evidence.tokens_known = known;
+            evidence.tokens_known = self.knows_token(observed, &secrets.tokens.agent).await
+                && self.knows_token(observed, &secrets.tokens.dns).await;
         }
         // A rotation needs a restart, which a refused change holds up.
         if secrets.stages.acl == Stage::Full && observed.image_check.is_none() {
@@ -82,6 +72,14 @@ impl Kube {
                 pools.and_then(|text| serde_json::from_str::<Vec<Keyring>>(&text).ok());
         }
         evidence
+    }
+
+    /// Whether the leader confirms that this token exists.
+    pub(super) async fn knows_token(&self, observed: &Observed, token: &str) -> bool {
+        match self.leader_target(observed) {
+            Some(leader) => self.shared.agents.knows_token(&leader, token).await,
+            None => false,
+        }
     }
 
     /// None if the leader does not say of each token whether it exists.
