@@ -7,6 +7,7 @@ mod archive;
 mod container;
 mod convert;
 mod left_out;
+mod memory;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -16,4 +17,5 @@ pub use archive::{Error, STATE_BYTES_MAX, is_archive};
 pub use container::{unwrap_own, wrap};
 pub use convert::{Converted, convert, convert_with};
 pub use left_out::{LeftOut, LeftOutItem};
+pub use memory::{SERVER_MEMORY_VARIABLE, lack_of_memory};
 pub use record::Record;

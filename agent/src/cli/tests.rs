@@ -361,6 +361,16 @@ fn kv_delete_says_what_is_gone() {
 }
 
 #[test]
+fn a_snapshot_that_is_too_large_for_the_servers_is_not_sent() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, vec![0; 1 << 20]).unwrap();
+    let line = format!("snapshot restore {}", file.path().display());
+    let limit = [("AGENT_SERVER_MEMORY_BYTES", "4194304")];
+    let said = run_with(&line, "", &limit, &[]).err;
+    assert!(said.contains("at least 5Mi of memory"), "{said}");
+}
+
+#[test]
 fn monitor_prints_until_the_agent_goes() {
     let followed = ran("monitor -log-level=debug -log-json", &[(200, "one\ntwo\n")]);
     assert_eq!((followed.code, followed.out.as_str()), (1, "one\ntwo\n"));

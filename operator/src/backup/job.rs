@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use agent_consul_snapshot::SERVER_MEMORY_VARIABLE;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use serde_json::{Value, json};
 
@@ -183,6 +184,12 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Value
     }
     if is_for_cluster && security::stages(request.cluster).acl > Stage::Disabled {
         env.push(token_variable(cluster, agent_files::TOKEN));
+    }
+    if is_for_cluster
+        && request.verb == "restore"
+        && let Some(limit) = request.cluster.spec.memory_limit_bytes()
+    {
+        env.push(json!({"name": SERVER_MEMORY_VARIABLE, "value": limit.to_string()}));
     }
     let destination = &request.location.destination;
     if let Some(claim) = &destination.pvc {

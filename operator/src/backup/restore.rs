@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use agent_consul_snapshot::lack_of_memory;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
@@ -28,9 +29,6 @@ use crate::problem::Problem;
 const AGAIN: Duration = Duration::from_secs(5);
 /// Delay between the steps that start the Job.
 const SOON: Duration = Duration::from_millis(100);
-
-/// Memory that a server needs for a restore, as a multiple of the snapshot's size. Data that compresses well needs more.
-const MEMORY_FACTOR: i128 = 5;
 
 const NOT_ENOUGH_MEMORY: &str = "NotEnoughMemory";
 
@@ -272,22 +270,16 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> (Summary, JobA
     )
 }
 
-/// Why the servers would run out of memory. Only a ConsulSnapshot has a known size.
+/// Why the servers would run out of memory. Only a ConsulSnapshot has a known size; the Job checks that of a file.
 fn lacks_memory(
     input: &Input<'_>,
     cluster: &ConsulCluster,
     status: &ConsulRestoreStatus,
 ) -> Option<String> {
-    let needed = i128::from(input.snapshot?.status.as_ref()?.size_bytes?) * MEMORY_FACTOR;
-    if let Some(limit) = cluster
-        .spec
-        .memory_limit_bytes()
-        .filter(|limit| *limit < needed)
-    {
-        let (needed, limit) = ((needed >> 20) + 1, limit >> 20);
-        return Some(format!(
-            "the servers need at least {needed}Mi of memory for this snapshot, and their limit is {limit}Mi: raise it in spec.resources of the cluster"
-        ));
+    let size = u64::try_from(input.snapshot?.status.as_ref()?.size_bytes?).ok()?;
+    let limit = cluster.spec.memory_limit_bytes();
+    if let Some(why) = limit.and_then(|limit| lack_of_memory(size, limit.try_into().ok()?)) {
+        return Some(why);
     }
     let servers = cluster.status.as_ref()?;
     let is_changing = servers.observed_generation != cluster.metadata.generation

@@ -12,6 +12,7 @@ use crate::cli::api::{ApiFlags, ServerFlags};
 use crate::cli::{CommandResult, Failure, Io, escape, flags};
 use crate::consul_snapshot::RestoreReport;
 use agent_client::query;
+use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
 
 /// Longest time for the restore to be replicated to all servers.
 const TIME_MAX: Duration = Duration::from_secs(600);
@@ -64,6 +65,12 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     };
     let bytes = bytes.map_err(Failure::because(opening))?;
     let failed = "Error restoring snapshot";
+    let limit = (io.env)(SERVER_MEMORY_VARIABLE).and_then(|text| text.parse::<u64>().ok());
+    if let Some(why) = limit.and_then(|limit| lack_of_memory(bytes.len() as u64, limit)) {
+        return Err(Failure::Message(format!(
+            "{failed}: {why}, and start a new restore"
+        )));
+    }
     let found = sha256(&bytes);
     let differs = |wanted: &&String| !wanted.trim().eq_ignore_ascii_case(&found);
     if let Some(wanted) = flags.sha256.as_ref().filter(differs) {

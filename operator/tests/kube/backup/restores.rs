@@ -333,3 +333,10 @@ async fn a_job_has_the_operators_token_unless_a_restore_has_removed_it() {
         );
     }
 }
+
+#[tokio::test]
+async fn the_job_of_a_restore_knows_the_memory_limit_of_the_servers() {
+    let scene = Scene::new(json!({"servers": 1, "resources": {"limits": {"memory": "1G"}}})).await;
+    let limit = variable_of_restore(&scene, "AGENT_SERVER_MEMORY_BYTES").await;
+    assert_eq!(limit["value"], "1000000000");
+}

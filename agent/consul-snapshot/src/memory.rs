@@ -1,0 +1,19 @@
+//! The memory that a server needs for a restore.
+
+/// Environment variable in which the operator tells the Job of a restore the servers' memory limit, in bytes. Not a flag,
+/// which older agents would refuse.
+pub const SERVER_MEMORY_VARIABLE: &str = "AGENT_SERVER_MEMORY_BYTES";
+
+/// The memory as a multiple of the snapshot's size. Data that compresses well needs more.
+const FACTOR: u64 = 5;
+
+/// Why the servers of a ConsulCluster with this memory limit cannot restore a snapshot of this size, and the remedy.
+pub fn lack_of_memory(snapshot_bytes: u64, limit_bytes: u64) -> Option<String> {
+    let needed = snapshot_bytes.saturating_mul(FACTOR);
+    (limit_bytes < needed).then(|| {
+let (needed, limit) = (needed.div_ceil(1 << 20), limit_bytes >> 20);
+format!(
+"the servers need at least {needed}Mi of memory for this snapshot, and their limit is {limit}Mi: raise it in spec.resources of the cluster"
+)
+})
+}
