@@ -299,10 +299,21 @@ fn on_error(object: Arc<ObjectMetadata>, error: &Error, worker: Arc<Worker>) -> 
 impl Worker {
     /// Creates a worker without sending anything.
     pub fn new(client: Client, options: Options, metrics: Arc<Metrics>) -> Self {
+        let agents = Agents::new(client.clone(), options.reach);
+        Worker::with_agents(client, agents, options, metrics)
+    }
+
+    /// As [`Worker::new`], with this client of the agents.
+    pub fn with_agents(
+        client: Client,
+        agents: Agents,
+        options: Options,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         let Options {
             namespace: _,
             image,
-            reach,
+            reach: _,
             identity,
             leads,
             catalog_sync: _,
@@ -314,7 +325,7 @@ impl Worker {
         Worker {
             shared: Arc::new(Shared {
                 client: client.clone(),
-                agents: Agents::new(client.clone(), reach),
+                agents,
                 image,
                 leads,
             }),

@@ -469,23 +469,41 @@ fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
     assert_eq!(env.server_uids("c"), before);
 }
 
+fn store_certificates(env: &TestEnv, ca: &Authority, valid: Duration) {
+    for role in ["server", "client"] {
+        store_certificate(env, role, role, ca, valid);
+    }
+}
+
+/// A cluster that was ready before its certificates expired. A slow machine starts again with a longer validity.
+fn start_and_expire(ca: &Authority) -> TestEnv {
+    for seconds in [150, 450, 1350] {
+        let env = TestEnv::new(&format!("expired-{seconds}"));
+        let valid = Duration::from_secs(seconds);
+        store_certificates(&env, ca, valid);
+        let end = SystemTime::now() + valid;
+        let tls = json!({"mode": "Secret", "secretRef": {"name": "server"}, "clientSecretRef": {"name": "client"}});
+        env.apply(
+            "c",
+            json!({"servers": 3, "clientDaemonSet": true, "tls": tls}),
+        );
+        let mut was_ready = false;
+        while SystemTime::now() < end {
+            was_ready = was_ready || env.condition("c", "Ready", "True").is_some();
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        if was_ready {
+            return env;
+        }
+    }
+    panic!("the cluster never became ready");
+}
+
 /// A reload has to be requested over TLS, which the expired certificate prevents.
 #[test]
 fn agents_whose_certificate_has_expired_get_a_new_one() {
-    let env = TestEnv::new("expired");
     let ca = authority("ca");
-    let store = |valid| {
-        for role in ["server", "client"] {
-            store_certificate(&env, role, role, &ca, valid);
-        }
-    };
-    store(Duration::from_secs(150));
-    let tls = json!({"mode": "Secret", "secretRef": {"name": "server"}, "clientSecretRef": {"name": "client"}});
-    env.apply(
-        "c",
-        json!({"servers": 3, "clientDaemonSet": true, "tls": tls}),
-    );
-    env.wait_ready("c");
+    let env = start_and_expire(&ca);
     let before = env.server_uids("c");
     wait_for("the status names the cause", || {
         let status = env.get("c").map_err(|e| e.to_string())?["status"].to_string();
@@ -501,7 +519,7 @@ fn agents_whose_certificate_has_expired_get_a_new_one() {
         pods.iter().map(uid).collect::<BTreeSet<_>>()
     };
     let expired = node_agents();
-    store(DAY);
+    store_certificates(&env, &ca, DAY);
     env.wait_replaced("c", &before);
     wait_until_secured(&env);
     let now = node_agents();

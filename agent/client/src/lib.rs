@@ -367,6 +367,12 @@ impl Client {
         &self.inner.endpoint.address
     }
 
+    /// Connects to the agent, and returns whether that fails because its certificate has expired.
+    pub async fn has_expired_certificate(&self) -> bool {
+        let connected = timeout(CONNECT_TIME_MAX, self.connect()).await;
+        matches!(connected, Ok(Err(error)) if crate::tls::is_expiry(&error))
+    }
+
     /// Sends a GET; `path` may carry a query.
     ///
     /// # Errors

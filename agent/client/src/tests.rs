@@ -253,3 +253,33 @@ async fn proxy_gets_the_whole_url_and_opens_tunnels_for_https() {
         assert!(headers.contains(authorization), "{headers}");
     }
 }
+
+#[tokio::test]
+async fn an_expired_certificate_is_told_from_one_that_is_not_valid_yet() {
+    use tokio_rustls::rustls::ServerConfig;
+    use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+
+    for (year, has_expired) in [(2000, true), (3000, false)] {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::new(["agent".to_owned()]).unwrap();
+        params.not_before = rcgen::date_time_ymd(year, 1, 1);
+        params.not_after = rcgen::date_time_ymd(year, 2, 1);
+        let certificate = params.self_signed(&key).unwrap();
+        let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
+        let config = ServerConfig::builder_with_provider(crate::tls::crypto_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.der().clone()], key)
+            .unwrap();
+        let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = Client::new(&listener.local_addr().unwrap().to_string()).unwrap();
+        let client = client
+            .with_authorities(&certificate.pem(), "agent")
+            .unwrap();
+        let serve = async { acceptor.accept(listener.accept().await?.0).await };
+        let (found, _) = tokio::join!(client.has_expired_certificate(), serve);
+        assert_eq!(found, has_expired, "{year}");
+    }
+}

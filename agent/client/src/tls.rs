@@ -14,7 +14,9 @@ use std::sync::Arc;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
+use tokio_rustls::rustls::{
+    CertificateError, ClientConfig, ConfigBuilder, Error as TlsError, RootCertStore, WantsVerifier,
+};
 
 use agent_env::BoxStream;
 
@@ -121,6 +123,18 @@ pub async fn handshake(
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
     let connector = TlsConnector::from(config);
     Ok(Box::new(connector.connect(name, stream).await?))
+}
+
+/// Whether a [`handshake`] failed because a certificate of the server has expired.
+pub(crate) fn is_expiry(error: &io::Error) -> bool {
+    matches!(
+        error
+            .get_ref()
+            .and_then(|inner| inner.downcast_ref::<TlsError>()),
+        Some(TlsError::InvalidCertificate(
+            CertificateError::Expired | CertificateError::ExpiredContext { .. }
+        ))
+    )
 }
 
 /// The value of `tls.files_sha256` in `info` of an agent with these PEM files.

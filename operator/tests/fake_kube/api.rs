@@ -560,11 +560,7 @@ impl World {
         };
         let uid = self.get("pods", &pod).unwrap()["metadata"]["uid"].to_string();
         if self.expired.contains(&uid) {
-            let why = format!(
-                "invalid peer certificate: certificate expired: verification time {}",
-                self.reads
-            );
-            return refuse(StatusCode::SERVICE_UNAVAILABLE, &why);
+            return refuse(StatusCode::SERVICE_UNAVAILABLE, "the handshake failed");
         }
         if let Some((_, status)) = self.refused_path.filter(|(path, _)| *path == call.path) {
             return refuse(status, status.as_str());

@@ -27,7 +27,7 @@ use http_body_util::{BodyExt as _, Full};
 use kube::Client;
 use kube::client::Body;
 use operator::controller::{Metrics, Options, Worker};
-use operator::driver::kube::agents::Reach;
+use operator::driver::kube::agents::{Agents, Reach, Target};
 use operator::plan::Step;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -265,7 +265,17 @@ impl FakeKube {
             leads: Arc::new(|| true),
             catalog_sync: Default::default(),
         };
-        Worker::new(self.client(), options, Arc::new(Metrics::default()))
+        let platform = self.clone();
+        let has_expired = move |target: &Target| {
+            let world = platform.world();
+            let pod = world.get("pods", &target.pod);
+            world.agents.ask(&target.pod).is_some()
+                && pod
+                    .is_some_and(|pod| world.expired.contains(&pod["metadata"]["uid"].to_string()))
+        };
+        let agents =
+            Agents::new(self.client(), Reach::Proxy).with_expiry_probe(Box::new(has_expired));
+        Worker::with_agents(self.client(), agents, options, Arc::new(Metrics::default()))
     }
 
     /// One reconciliation and one turn of everything else. None if the operator failed or ended.

@@ -149,17 +149,52 @@ impl From<String> for Failure {
     }
 }
 
+/// Why an agent does not respond.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Silence {
+    #[error("its certificate has expired, and it is restarted as soon as there is a valid one")]
+    Expired,
+    #[error("{0}")]
+    Other(String),
+}
+
+/// Says whether the certificate of an agent has expired.
+pub type ExpiryProbe = Box<dyn Fn(&Target) -> bool + Send + Sync>;
+
 /// Client for all agents. Connections are closed after use: steady clusters are queried once a
 /// minute, and thousands of idle connections would cost more memory than reconnecting costs time.
 pub struct Agents {
     client: kube::Client,
     reach: Reach,
+    expiry_probe: Option<ExpiryProbe>,
 }
 
 impl Agents {
     /// Creates the client without sending anything.
     pub fn new(client: kube::Client, reach: Reach) -> Self {
-        Agents { client, reach }
+        Agents {
+            client,
+            reach,
+            expiry_probe: None,
+        }
+    }
+
+    /// Replaces the TLS handshake that finds expired certificates, for simulated agents.
+    #[must_use]
+    pub fn with_expiry_probe(mut self, probe: ExpiryProbe) -> Self {
+        self.expiry_probe = Some(probe);
+        self
+    }
+
+    /// Whether the agent cannot be reached because its certificate has expired. The API server's proxy verifies none.
+    pub(super) async fn has_expired(&self, target: &Target) -> bool {
+        if let Some(probe) = &self.expiry_probe {
+            return probe(target);
+        }
+        let Ok(Way::Direct(client)) = self.way(target) else {
+            return false;
+        };
+        target.credentials.https.is_some() && Box::pin(client.has_expired_certificate()).await
     }
 
     /// Queries all agents and returns the answers of those that respond. The leader is queried
@@ -178,7 +213,7 @@ impl Agents {
         &self,
         targets: &[Target],
         leader: Option<&str>,
-    ) -> (BTreeMap<String, Answers>, BTreeMap<String, String>) {
+    ) -> (BTreeMap<String, Answers>, BTreeMap<String, Silence>) {
         let mut silences = BTreeMap::new();
         let (first, others): (Vec<_>, Vec<_>) = targets
             .iter()
@@ -203,20 +238,25 @@ impl Agents {
     async fn ask(
         &self,
         targets: &[&Target],
-        silences: &mut BTreeMap<String, String>,
+        silences: &mut BTreeMap<String, Silence>,
     ) -> Vec<(String, Answers)> {
         let asked = targets.iter().map(|target| {
             bounded(target, ANSWER_TIME_MAX, async move {
                 let way = self.way(target)?;
-                let answers = agent_query::ask(&target.node, &Asked { target, way }).await?;
-                Ok((target.node.clone(), answers))
+                let answers = agent_query::ask(&target.node, &Asked { target, way }).await;
+                if answers.is_err() && self.has_expired(target).await {
+                    return Ok((target.node.clone(), Err(Silence::Expired)));
+                }
+                Ok((target.node.clone(), Ok(answers?)))
             })
         });
         let mut answered = Vec::new();
         for result in join_all(asked).await {
-            match result {
-                Ok(answers) => answered.push(answers),
-                Err(error) => drop(silences.insert(error.node, silence(&error.reason))),
+            let failed =
+                |error: AgentError| (error.node, Err(Silence::Other(silence(&error.reason))));
+            match result.unwrap_or_else(failed) {
+                (node, Ok(answers)) => answered.push((node, answers)),
+                (node, Err(why)) => drop(silences.insert(node, why)),
             }
         }
         answered
@@ -310,26 +350,14 @@ impl Agents {
     }
 }
 
-/// The silence of an agent whose certificate has expired.
-pub(super) const EXPIRED: &str =
-    "its certificate has expired, and it is restarted as soon as there is a valid one";
-
 /// The request that makes the server with this node ID the leader.
 pub(crate) fn transfer_path(node_id: &str) -> String {
     let id = agent_client::escape_path(node_id);
     format!("/v1/operator/raft/transfer-leader?id={id}")
 }
 
-/// Whether a request failed for this reason because the agent's certificate has expired.
-pub(super) fn has_expired(reason: &str) -> bool {
-    reason.contains("certificate expired")
-}
-
 /// The reason for an agent's silence as the status shows it, with the remedy if the operator's credentials are wrong.
 fn silence(reason: &str) -> String {
-    if has_expired(reason) {
-        return EXPIRED.to_owned();
-    }
     // The current time would change the status in every reconcile.
     let reason = reason.split(": verification time").next().unwrap_or(reason);
     let text: String = crate::problem::one_line(reason).chars().take(300).collect();
@@ -531,7 +559,6 @@ mod tests {
                 "invalid peer certificate: certificate {what}: verification time {time} (UNIX)"
             ))
         };
-        assert_eq!(at(1, "expired"), EXPIRED);
         assert_eq!(at(1, "not valid yet"), at(2, "not valid yet"));
         assert_eq!(silence("two\n  lines"), "two lines");
         assert_eq!(silence(&"é".repeat(400)), "é".repeat(300));

@@ -7,7 +7,7 @@ use kube::api::PropagationPolicy;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::agents::{EXPIRED, Target, transfer_path};
+use super::agents::{Target, transfer_path};
 use super::objects::{self, Kind, replica_count};
 use super::stop_lock::{self, Holder};
 use super::{Error, Kube, names, observe, ownership, pod_status};
@@ -354,11 +354,7 @@ impl Kube {
         if !stays(&pod) {
             return Ok(());
         }
-        let has_expired = self
-            .objects
-            .silences
-            .get(server)
-            .is_some_and(|why| why == EXPIRED);
+        let has_expired = self.objects.has_expired(server);
         // The budget would wait for pods that only become ready when they can reach this one.
         let is_unreachable = has_expired || self.objects.balancers.has_lost(number, pod);
         // The disruption budget does not allow the eviction of a pod that is not ready.
@@ -501,12 +497,7 @@ impl Kube {
         };
         self.check_template_written(Mode::Client)?;
         self.check_template_processed(set).await?;
-        if self
-            .objects
-            .silences
-            .get(client)
-            .is_none_or(|why| why != EXPIRED)
-        {
+        if !self.objects.has_expired(client) {
             self.give_turn(Mode::Client, number).await?;
         }
         let pod = self.objects.pod(&names::client(&self.name), number);

@@ -6,7 +6,7 @@ use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
 use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::Timestamp;
 
-use super::agents::EXPIRED;
+use super::agents::Silence;
 use super::external_access::Balancers;
 use super::image_check::CheckJobs;
 use super::objects::replica_count;
@@ -78,7 +78,7 @@ pub(super) struct KubeObjects {
     /// Why the StatefulSet of the clients cannot create pods.
     pub client_refusal: Option<String>,
     /// Why agents do not respond, by node name.
-    pub silences: BTreeMap<String, String>,
+    pub silences: BTreeMap<String, Silence>,
     /// Why claims have no volume, by claim name.
     pub claim_refusals: BTreeMap<String, String>,
     /// Why pods do not get their volumes, by pod name.
@@ -128,6 +128,11 @@ impl KubeObjects {
         } else {
             self.client_refusal.as_ref()
         }
+    }
+
+    /// Whether the certificate of this agent has expired.
+    pub(super) fn has_expired(&self, node: &str) -> bool {
+        self.silences.get(node) == Some(&Silence::Expired)
     }
 
     /// Pod of a StatefulSet by ordinal.
@@ -214,8 +219,8 @@ impl KubeObjects {
         let security = cluster.status.as_ref().and_then(|s| s.security.as_ref());
         let valid_until = security.and_then(|security| security.certificates_end.as_ref());
         if valid_until.is_some_and(|end| end.0 > now) {
-            let expired = self.silences.iter().filter(|(_, why)| *why == EXPIRED);
-            observed.expired = expired.map(|(node, _)| node.clone()).collect();
+            let expired = self.silences.keys().filter(|node| self.has_expired(node));
+            observed.expired = expired.cloned().collect();
         }
         let server_set = names::server(own);
         let is_formed = answers.values().any(|one| one.cluster.is_some());
@@ -331,7 +336,7 @@ impl KubeObjects {
         let has_started =
             matches!(process, Process::Running(running) if running.uptime() >= START_TIME);
         let why = self.silences.get(node).filter(|_| has_started);
-        why.cloned().unwrap_or_default()
+        why.map(Silence::to_string).unwrap_or_default()
     }
 
     /// Adds to what is known of an agent that does not start.

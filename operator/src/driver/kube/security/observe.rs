@@ -11,7 +11,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use serde_json::Value;
 
-use super::super::agents::{AgentError, TOKEN_SELF, Target, has_expired};
+use super::super::agents::{Silence, TOKEN_SELF, Target};
 use super::super::{Error, Kube, names, pod_status};
 use crate::crd::Stage;
 use crate::observe::{GossipStatus, Observed, tls_files};
@@ -150,8 +150,12 @@ impl Kube {
             let path = "/v1/agent/self";
             let agents = &self.shared.agents;
             let said = agents.call(target, Method::GET, path, String::new(), None);
-            let own: Option<Value> = serde_json::from_str(&said.await?).ok();
-            Ok::<_, AgentError>(own.as_ref().map(tls_files))
+            let said = said.await.ok();
+            if said.is_none() && agents.has_expired(target).await {
+                return Err(Silence::Expired);
+            }
+            let own: Option<Value> = said.and_then(|text| serde_json::from_str(&text).ok());
+            Ok(own.as_ref().map(tls_files))
         });
         let found = futures::future::join_all(asked).await;
         for (target, digest) in targets.iter().zip(found) {
@@ -160,7 +164,7 @@ impl Kube {
                     let files = (false, digest);
                     evidence.files.insert(target.node.clone(), files);
                 }
-                Err(error) if has_expired(&error.reason) => {
+                Err(Silence::Expired) => {
                     evidence.expired.push(target.pod.clone());
                 }
                 Ok(None) | Err(_) => evidence.unknown.push(target.pod.clone()),
