@@ -42,7 +42,7 @@ use crate::driver::kube::{Error, Shared};
 use crate::names;
 use crate::plan::Step;
 
-use cluster_cache::{ClusterCache, Key};
+use cluster_cache::{ClusterCache, Key, Repeat};
 pub use health::{Health, serve};
 pub use metrics::Metrics;
 use reconcile::{reconcile_cluster, reconcile_if_changed};
@@ -385,7 +385,10 @@ impl Worker {
 
     /// Publishes an Event unless it was published recently.
     async fn publish_once(&self, key: &Key, reference: &ObjectReference, event: ClusterEvent) {
-        if self.cache.is_new_event(key, event.reason, &event.note) {
+        if self
+            .cache
+            .is_new_event(key, Repeat::AfterSteady, event.reason, &event.note)
+        {
             self.publish(reference, &event).await;
         }
     }

@@ -26,12 +26,19 @@ const STEADY_AGE_MAX: Duration = Duration::from_secs(600);
 /// Maximum number of remembered Events per cluster. A bootstrap of seven servers has about thirty.
 const EVENTS_MAX: usize = 200;
 
+/// When an Event with the same reason and note is published again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Repeat {
+    /// After the cluster has been steady.
+    AfterSteady,
+    /// Not by this operator.
+    Never,
+}
+
 #[derive(Default)]
 struct CacheEntry {
-    published: BTreeSet<(&'static str, String)>,
+    published: BTreeSet<(Repeat, &'static str, String)>,
     last_step: Option<Step>,
-    /// Warnings that are not published again when the cluster has been steady.
-    warned: BTreeSet<String>,
     /// The progress towards one generation of the spec, and when it was last recorded.
     progress: Option<(Option<i64>, Progress, Instant)>,
     /// `status.operator` at the last reconcile; `None` before the first one.
@@ -188,16 +195,6 @@ impl ClusterCache {
         progress.record(step, now - std::mem::replace(at, now))
     }
 
-    /// Whether this operator has not published this warning yet.
-    pub(super) fn is_new_warning(&self, key: &Key, note: &str) -> bool {
-        let mut all = self.lock();
-        let warned = &mut all.entry(key.clone()).or_default().warned;
-        if warned.len() >= EVENTS_MAX {
-            warned.clear();
-        }
-        warned.insert(note.to_owned())
-    }
-
     /// Whether `status.operator` has changed since the last reconcile.
     pub(super) fn is_new_writer(&self, key: &Key, writer: Option<&str>) -> bool {
         let mut all = self.lock();
@@ -248,8 +245,9 @@ impl ClusterCache {
             0
         };
         if *step == Step::Steady {
-            // From now on all Events are published again.
-            entry.published.clear();
+            entry
+                .published
+                .retain(|(repeat, ..)| *repeat == Repeat::Never);
         }
         entry.last_step = Some(step.clone());
         entry.reconciled_at = Some(Instant::now());
@@ -290,13 +288,19 @@ impl ClusterCache {
     }
 
     /// Whether this Event was not published before.
-    pub(super) fn is_new_event(&self, key: &Key, reason: &'static str, note: &str) -> bool {
+    pub(super) fn is_new_event(
+        &self,
+        key: &Key,
+        repeat: Repeat,
+        reason: &'static str,
+        note: &str,
+    ) -> bool {
         let mut all = self.lock();
         let entry = all.entry(key.clone()).or_default();
         if entry.published.len() >= EVENTS_MAX {
             entry.published.clear();
         }
-        entry.published.insert((reason, note.to_owned()))
+        entry.published.insert((repeat, reason, note.to_owned()))
     }
 }
 

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Resource as _;
 
-use super::cluster_cache::{Key, Versions};
+use super::cluster_cache::{Key, Repeat, Versions};
 use super::{Worker, requeue};
 use crate::crd::ConsulClusterStatus;
 use crate::driver::Driver as _;
@@ -139,7 +139,10 @@ fn report<'a>(
             worker.publish_once(key, &reference, event).await;
         }
         for event in driver.pod_warnings(Timestamp::now()) {
-            if worker.cache.is_new_warning(key, &event.note) {
+            if worker
+                .cache
+                .is_new_event(key, Repeat::Never, event.reason, &event.note)
+            {
                 worker.publish(&reference, &event).await;
             }
         }
