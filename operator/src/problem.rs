@@ -208,6 +208,7 @@ impl Problem {
         class: Option<&str>,
         refusal: &str,
     ) -> Self {
+        let is_static = class == Some("");
         let class = match class {
             Some(class) => format!("StorageClass {class}"),
             None => "their StorageClass".to_owned(),
@@ -215,6 +216,9 @@ impl Problem {
         // A StorageClass is not the only thing that can be in the way.
         let mut remedy = match refusal.contains("quota") {
             true => "raise the quota".to_owned(),
+            false if is_static => {
+                "replace the volumes, which have no StorageClass, with larger ones".to_owned()
+            }
             false => format!("set allowVolumeExpansion: true in {class}"),
         };
         if let Some(back) = back {

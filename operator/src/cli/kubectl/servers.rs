@@ -130,11 +130,7 @@ pub async fn replace_server(
     deleted.with_context(|| {
         format!("{name} may not have been deleted: see kubectl consulcluster status {own}")
     })??;
-    let volume = if args.delete_volume {
-        "an empty"
-    } else {
-        "its"
-    };
+    let volume = if loses_data { "an empty" } else { "its" };
     Ok(format!(
         "{text}{name} restarts with {volume} volume; follow with `kubectl consulcluster status {own} --watch`\n"
     ))
