@@ -60,6 +60,7 @@ impl Read {
         if !may_be_old.is_zero()
             && options.consistency == Consistency::Default
             && query.is_of_catalog()
+            && !params.has("leader")
         {
             options.consistency = Consistency::Stale;
             // `?cached` asks for the last known result, whatever its age.

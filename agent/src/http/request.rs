@@ -182,18 +182,17 @@ pub(super) struct Params {
 }
 
 impl Params {
-    /// Parses a query string. Pairs that cannot be decoded are ignored, as in Go.
+    /// Parses a query string. Text that cannot be decoded stays as it is: dropping it could remove a condition or a filter.
     pub(super) fn parse(query: &str) -> Self {
         let mut text = String::with_capacity(query.len());
         let mut ends = Vec::with_capacity(query.matches('&').count() + 1);
         for pair in query.split('&') {
-            if pair.is_empty() || pair.contains(';') {
+            if pair.is_empty() {
                 continue;
             }
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let (Some(name), Some(value)) = (decode(name, true), decode(value, true)) else {
-                continue;
-            };
+            let [name, value] =
+                [name, value].map(|raw| decode(raw, true).unwrap_or(Cow::Borrowed(raw)));
             let name_end = text.len() + name.len();
             let ends_at = (
                 u32::try_from(name_end),
@@ -353,10 +352,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_are_read_as_go_reads_them() {
+    fn parameters_are_decoded_and_none_is_dropped() {
         let params =
             Params::parse("recurse&cas=5&key=a+b%2Fc&tag=x&tag=y&=empty&bad=%zz&semi;colon=1&");
-        assert!(params.has("recurse") && !params.has("bad") && !params.has("semi"));
+        assert!(params.has("recurse") && params.has("semi;colon"));
+        assert_eq!(params.get("bad"), Some("%zz"));
         assert_eq!(params.get("recurse"), Some(""));
         assert_eq!(params.non_empty("recurse"), None);
         assert_eq!(params.get("key"), Some("a b/c"));

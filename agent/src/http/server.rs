@@ -357,8 +357,9 @@ impl<A: Api> Server<A> {
         // The path after the pattern. The whole path is not needed any more.
         let mut rest = std::mem::take(&mut request.path);
         rest.drain(..rest_start);
-        let requested = request.params.non_empty("dc");
         let method = endpoint.methods[by_method];
+        datacenter::apply_alias(self.settings(), endpoint.route, method, &mut request.params);
+        let requested = request.params.non_empty("dc");
         let to = destination(self.settings(), endpoint.route, method, requested);
         let finish = move |answer: Result<Response, Error>| {
             self.context.timers[at][by_method].record(started.elapsed());

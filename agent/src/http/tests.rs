@@ -61,6 +61,7 @@ mod local;
 mod malformed;
 mod mesh;
 mod pages;
+mod parameters;
 mod permissions;
 mod query;
 mod sessions;

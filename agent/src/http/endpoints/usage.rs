@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::catalog::unexpected;
-use crate::http::blocking::{BodyMeta, Read};
+use crate::http::blocking::{BodyMeta, Read, read_now};
 use crate::http::error::Error;
 use crate::http::request::Request;
 use crate::http::response::Response;
@@ -64,7 +64,7 @@ pub(crate) async fn top<A: Api>(server: &Server<A>, request: &Request) -> Result
     Ok(server.json(&request.params, &report))
 }
 
-/// Counts nodes and services.
+/// Counts nodes and services, with `?global` those of every datacenter.
 pub(crate) async fn usage<A: Api>(
     server: &Server<A>,
     request: &Request,
@@ -81,12 +81,37 @@ pub(crate) async fn usage<A: Api>(
     let Answer::NodeInfos(nodes) = reply.answer else {
         return Err(unexpected());
     };
-    let counts = count(&nodes);
-    let shown = Usage {
-        usage: BTreeMap::from([(server.datacenter(), counts)]),
-        meta,
-    };
+    let mut all = vec![(server.datacenter().to_owned(), nodes)];
+    if params.has("global") {
+        for datacenter in server.api().datacenters().await? {
+            if datacenter.name != server.datacenter() {
+                let nodes = nodes_in(server, request, &datacenter.name).await?;
+                all.push((datacenter.name, nodes));
+            }
+        }
+    }
+    let usage = all
+        .iter()
+        .map(|(name, nodes)| (name.as_str(), count(nodes)))
+        .collect();
+    let shown = Usage { usage, meta };
     Ok(headers.add_to(server.json(params, &shown)))
+}
+
+async fn nodes_in<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    datacenter: &str,
+) -> Result<Vec<NodeInfo>, Error> {
+    let remote = server.for_datacenter(datacenter);
+    match read_now(&remote, &request.params, Query::NodeInfos { node: None }).await {
+        Ok(Answer::NodeInfos(nodes)) => Ok(nodes),
+        Ok(_) => Err(unexpected()),
+        Err(Error { status, text }) => Err(Error {
+            status,
+            text: format!("datacenter {datacenter}: {text}").into(),
+        }),
+    }
 }
 
 fn count(nodes: &[NodeInfo]) -> Counts<'_> {

@@ -3,7 +3,7 @@
 use super::route::{Catalog, Connect, Coordinate, Event, Route};
 use super::{ResponseFuture, Server};
 use crate::http::error::Error;
-use crate::http::request::Request;
+use crate::http::request::{Params, Request};
 use crate::http::{Api, Settings};
 use crate::node;
 
@@ -14,6 +14,18 @@ pub(crate) enum Destination {
     Remote(String),
     /// On this agent, because the route concerns the agent itself. The named datacenter must exist.
     Local(String),
+}
+
+/// Turns `?datacenter=` into `?dc=`, over which it takes precedence as in Consul. Routes about this agent ignore it.
+pub(super) fn apply_alias(settings: &Settings, route: Route, method: &str, params: &mut Params) {
+    if let Some(name) = params.non_empty("datacenter").map(str::to_owned)
+        && !matches!(
+            destination(settings, route, method, Some(&name)),
+            Some(Destination::Local(_))
+        )
+    {
+        params.put_first("dc", &name);
+    }
 }
 
 /// Where a request is handled; `None` for this datacenter. Pure.

@@ -35,6 +35,43 @@ async fn a_key_is_written_and_read_in_the_requested_datacenter() {
 }
 
 #[tokio::test]
+async fn datacenter_is_another_name_of_dc() {
+    let (bench, _) = TestServer::with_others(settings());
+    bench.put("/v1/kv/k", "here").await.is(200, "true");
+    bench.put("/v1/kv/k?dc=dc2", "there").await.is(200, "true");
+    bench
+        .delete("/v1/kv/k?dc=dc1&datacenter=dc2")
+        .await
+        .is(200, "true");
+    bench.get("/v1/kv/k?raw").await.is(200, "here");
+    assert_eq!(bench.get("/v1/kv/k?dc=dc2").await.status, 404);
+    assert_eq!(
+        bench.get("/v1/agent/checks?datacenter=none").await.status,
+        200
+    );
+}
+
+#[tokio::test]
+async fn global_usage_has_every_datacenter_or_names_the_missing_one() {
+    let (bench, _) = TestServer::with_others(settings());
+    bench
+        .put("/v1/catalog/register?dc=dc2", web("10.0.0.1", ""))
+        .await
+        .is(200, "true");
+    let path = "/v1/operator/usage?global";
+    assert!(bench.get(path).await.body.starts_with("datacenter dc3: "));
+    bench
+        .fake
+        .others
+        .lock()
+        .unwrap()
+        .retain(|(name, _)| name == "dc2");
+    let found = bench.get(path).await.json();
+    assert_eq!(found["Usage"]["dc1"]["Nodes"], 0);
+    assert_eq!(found["Usage"]["dc2"]["Nodes"], 1);
+}
+
+#[tokio::test]
 async fn every_family_is_forwarded_to_the_requested_datacenter() {
     let (bench, dc2) = TestServer::with_others(settings());
     let body = web("10.0.0.1", "");

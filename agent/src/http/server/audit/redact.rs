@@ -22,12 +22,13 @@ const TEXT_CHARS_MAX: usize = 256;
 const TOKEN_BYTES_MIN: usize = 8;
 
 /// Parameters whose values say what was done.
-const SHOWN_PARAMS: [&str; 32] = [
+const SHOWN_PARAMS: [&str; 33] = [
     "address",
     "authmethod",
     "cached",
     "cas",
     "consistent",
+    "datacenter",
     "dc",
     "destination",
     "enable",
