@@ -1,7 +1,8 @@
 //! The HTTP API under `/v1`: Consul's paths, codes, headers and texts.
 //!
 //! To add a route:
-//! 1. `server/route.rs`: add its path and methods to the table, and a variant to the enum of its family.
+//! 1. `server/route.rs`: add its path and methods to the table, and a variant to the enum of its family. Its query
+//!    parameters go into `server/parameters.rs`.
 //! 2. `server/authorization.rs`: say who checks its permission. What this agent checks has its permission there. A route that
 //!    reads or changes the cluster's state is `CheckedByServer`: its permission belongs to the query or command that it
 //!    sends, in `agent/acl/src/query_permissions.rs` and `command_permissions.rs`.

@@ -135,7 +135,9 @@ impl Answer {
         let is_error = consul.status >= 400 && consul.status != 404;
         found.retain(|one| {
             let name = one.field.strip_prefix("header ").unwrap_or_default();
-            !READ_HEADERS.contains(&name) || (one.consul.is_some() && !is_error)
+            let may_be_added = READ_HEADERS.contains(&name)
+                || matches!(name, "x-consul-query-warning" | "x-consul-body-warning");
+            !may_be_added || (one.consul.is_some() && !is_error)
         });
         compare("", Some(&consul.body), Some(&agent.body), &mut found);
         found

@@ -19,16 +19,8 @@ const DATA: [&str; 4] = ["meta", "nodemeta", "servicemeta", "taggedaddresses"];
 /// Fields that programs send back with an object that they have read.
 const INDEXES: [&str; 2] = ["createindex", "modifyindex"];
 
-/// Decodes an object whose keys match in any case. `T` has lower-case field names. Unknown keys are ignored.
-///
-/// # Errors
-/// 400 `Request decode failed: ...`.
-pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
-    parse(body).map_err(undecodable)
-}
-
-/// As [`decode`], with the unknown fields that have a value. `ignored` has the fields that Consul knows and that have no
-/// effect.
+/// Decodes an object whose keys match in any case. `T` has lower-case field names. Also returns the unknown fields that
+/// have a value. `ignored` has the fields that Consul knows and that have no effect.
 ///
 /// # Errors
 /// 400 `Request decode failed: ...`.
@@ -55,11 +47,6 @@ pub(super) fn decode_strict<T: DeserializeOwned>(
 /// The error for a body that cannot be decoded for this reason.
 pub(super) fn undecodable(reason: String) -> Error {
     Error::bad_request(format!("Request decode failed: {reason}"))
-}
-
-/// As [`decode`], but the error is only the reason.
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    T::deserialize(folded(body)?).map_err(|error| error.to_string())
 }
 
 /// As [`decode_with_unknown`], but the error is only the reason.
@@ -247,6 +234,10 @@ mod tests {
         nodemeta: BTreeMap<String, String>,
     }
 
+    fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+        decode_with_unknown(body, &[]).map(|(decoded, _)| decoded)
+    }
+
     fn failure(body: &str) -> String {
         let error = decode::<Sample>(body.as_bytes()).unwrap_err();
         assert_eq!(error.status, hyper::StatusCode::BAD_REQUEST);
@@ -320,8 +311,9 @@ mod tests {
 
     #[test]
     fn durations_are_texts_or_nanoseconds() {
-        let seconds =
-            |body: &str| parse::<JsonDuration>(body.as_bytes()).map(|one| one.0.as_secs());
+        let seconds = |body: &str| {
+            parse_with_unknown::<JsonDuration>(body.as_bytes(), &[]).map(|(one, _)| one.0.as_secs())
+        };
         for body in ["\"1h\"", "3600000000000", "3.6e12"] {
             assert_eq!(seconds(body), Ok(3600), "{body}");
         }

@@ -47,6 +47,7 @@ pub(super) mod gzip;
 pub(super) mod http1;
 pub(super) mod in_process;
 pub(super) mod listen;
+mod parameters;
 pub(super) mod restrictions;
 pub(super) mod route;
 mod traffic;
@@ -350,6 +351,8 @@ impl<A: Api> Server<A> {
             Ok(is_over_limit) => request.is_over_limit = is_over_limit,
             Err(error) => return at_once(now(error)),
         }
+        let method = endpoint.methods[by_method];
+        let warning = parameters::warning(endpoint.route, method, &request.params);
         if let (Route::Query(route::Query::One), Some(ip)) = (endpoint.route, ip) {
             let address = ip.to_canonical().to_string();
             request.params.put_first(near_sort::CALLER, &address);
@@ -357,13 +360,12 @@ impl<A: Api> Server<A> {
         // The path after the pattern. The whole path is not needed any more.
         let mut rest = std::mem::take(&mut request.path);
         rest.drain(..rest_start);
-        let method = endpoint.methods[by_method];
         datacenter::apply_alias(self.settings(), endpoint.route, method, &mut request.params);
         let requested = request.params.non_empty("dc");
         let to = destination(self.settings(), endpoint.route, method, requested);
         let finish = move |answer: Result<Response, Error>| {
             self.context.timers[at][by_method].record(started.elapsed());
-            answer.unwrap_or_else(|error| {
+            let mut response = answer.unwrap_or_else(|error| {
                 if error.status.is_server_error() {
                     tracing::error!(
                         target: "http",
@@ -375,7 +377,11 @@ impl<A: Api> Server<A> {
                     );
                 }
                 error.into()
-            })
+            });
+            if let Some(text) = warning {
+                response.set(parameters::WARNING, Value::Text(text.into()));
+            }
+            response
         };
         if let Some(cause) = Cause::of(endpoint.route, &request, self.settings().acl) {
             let routed = Routed {

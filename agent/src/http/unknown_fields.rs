@@ -60,9 +60,10 @@ impl UnknownFields {
         endpoint: &'static str,
         mut response: Response,
     ) -> Response {
-        let Some(text) = self.warning() else {
+        if self.0.is_empty() {
             return response;
-        };
+        }
+        let text = format!("Ignored unknown fields of the body: {}", self.names());
         if logged.is_new(endpoint, &text) {
             tracing::warn!(target: "http", url = endpoint, "{text}");
         }
@@ -70,15 +71,14 @@ impl UnknownFields {
         response
     }
 
-    /// The warning, in characters that a header may have.
-    fn warning(&self) -> Option<String> {
+    /// The names, in characters that a header may have.
+    pub(super) fn names(&self) -> String {
         let printable = |c: char| if matches!(c, ' '..='~') { c } else { '?' };
         let names = self.0.iter().map(|name| {
             let name: String = name.chars().take(NAME_CHARS_MAX).map(printable).collect();
             format!("{name:?}")
         });
-        let names = names.collect::<Vec<_>>().join(", ");
-        (!names.is_empty()).then(|| format!("Ignored unknown fields of the body: {names}"))
+        names.collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -99,14 +99,12 @@ mod tests {
 
     #[test]
     fn a_warning_is_short_and_fits_into_a_header() {
-        let warning = |names: &[&str]| {
-            let names = names.iter().map(|name| (*name).to_owned());
-            names.collect::<UnknownFields>().warning()
-        };
-        assert_eq!(warning(&[]), None);
-        let wanted = r#"Ignored unknown fields of the body: "a", "b??c: ?""#;
-        assert_eq!(warning(&["a", "b\r\nc: ä", "a"]).as_deref(), Some(wanted));
+        let few: UnknownFields = ["a", "b\r\nc: ä", "a"]
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
+        assert_eq!(few.names(), r#""a", "b??c: ?""#);
         let many: UnknownFields = (0..1000).map(|n| format!("{n:0900}")).collect();
-        assert!(many.warning().unwrap().len() < 1000);
+        assert!(many.names().len() < 1000);
     }
 }

@@ -339,7 +339,7 @@ fn unknown_fields_of_a_body_are_refused_only_where_they_could_do_harm() {
         (
             "PUT session/create",
             r#"{"Node": "n", "Checks": [], @}"#,
-            IGNORED,
+            WARNED,
         ),
         (
             "PUT catalog/deregister",

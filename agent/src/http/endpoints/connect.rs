@@ -329,7 +329,8 @@ pub(crate) async fn authorize<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let asked: AuthorizeRequest = json::decode(&body)?;
+    let (asked, unknown): (AuthorizeRequest, _) =
+        json::decode_with_unknown(&body, &["clientcertserial"])?;
     let refuse = |text: &'static str| Err(Error::bad_request(text));
     if asked.target.is_empty() {
         return refuse("Target service must be specified");
@@ -363,7 +364,8 @@ pub(crate) async fn authorize<A: Api>(
         ),
     };
     let answer = AuthorizeResponse { authorized, reason };
-    Ok(headers.add_to(server.json(&request.params, &answer)))
+    let response = headers.add_to(server.json(&request.params, &answer));
+    Ok(server.with_warning("/v1/agent/connect/authorize", unknown, response))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use crate::http::error::Error;
 use crate::http::json;
 use crate::http::request::Request;
 use crate::http::response::{self, Response};
+use crate::http::unknown_fields::UnknownFields;
 use crate::http::{Api, Server};
 use agent_state::entries::chain::ChainRequest;
 use agent_state::entries::gateways::GatewayService;
@@ -49,10 +50,11 @@ pub(crate) async fn discovery_chain<A: Api>(
         datacenter: datacenter.unwrap_or_else(|| server.settings().datacenter.clone()),
         ..ChainRequest::default()
     };
+    let mut unknown = UnknownFields::default();
     if request.method == "POST" {
         check_scope(server.settings(), &request.params)?;
         let body = request.json_body(server.settings()).await?;
-        overrides(&body, &mut wanted)?;
+        unknown = overrides(&body, &mut wanted)?;
     }
     let params = &request.params;
     let (answer, headers) = read(server, params, Query::Chain(Box::new(wanted))).await?;
@@ -62,7 +64,8 @@ pub(crate) async fn discovery_chain<A: Api>(
     let text = compiled
         .map_err(|why| Error::internal(format!("failed to compile discovery chain: {why}")))?;
     let shown: Value = serde_json::from_str(&text).map_err(|_| unexpected())?;
-    Ok(headers.add_to(server.json(params, &shown)))
+    let response = headers.add_to(server.json(params, &shown));
+    Ok(server.with_warning("/v1/discovery-chain/", unknown, response))
 }
 
 #[derive(Deserialize, Default)]
@@ -79,9 +82,10 @@ struct Gateway {
     mode: String,
 }
 
-fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<(), Error> {
+fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<UnknownFields, Error> {
     let undecodable = |why| Error::bad_request(format!("Request decoding failed: {why}"));
-    let body: Overrides = json::parse(body).map_err(undecodable)?;
+    let (body, unknown): (Overrides, _) =
+        json::parse_with_unknown(body, &[]).map_err(undecodable)?;
     let mode = body.overridemeshgateway.mode;
     if !matches!(mode.as_str(), "" | "none" | "local" | "remote") {
         return Err(Error::bad_request(
@@ -100,7 +104,7 @@ fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<(), Error> {
     })?;
     wanted.mesh_gateway = mode;
     wanted.protocol = body.overrideprotocol.to_lowercase();
-    Ok(())
+    Ok(unknown)
 }
 
 /// `GET /v1/catalog/gateway-services/GATEWAY`: the services that a gateway exposes.
@@ -210,10 +214,11 @@ pub(crate) async fn assign_virtual_ips<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
+    let (assignment, unknown) = json::decode_with_unknown(&body, &[])?;
     let Assignment {
         service,
         manualvips: addresses,
-    } = json::decode(&body)?;
+    } = assignment;
     let service = named(service, "Missing service name")?;
     if addresses.len() > MANUAL_MAX {
         return Err(Error::bad_request(format!(
@@ -245,5 +250,6 @@ pub(crate) async fn assign_virtual_ips<A: Api>(
         .map(|service| json!({"ServiceName": {"Name": service}, "Peer": ""}))
         .collect();
     let shown = json!({"Found": found, "UnassignedFrom": from});
-    Ok(server.json(&request.params, &shown))
+    let response = server.json(&request.params, &shown);
+    Ok(server.with_warning("/v1/internal/service-virtual-ip", unknown, response))
 }

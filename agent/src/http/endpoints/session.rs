@@ -42,10 +42,10 @@ pub(crate) async fn create<A: Api>(
     let settings = server.settings();
     check_scope(settings, &request.params)?;
     let body = request.json_body(settings).await?;
-    let body = if body.is_empty() {
-        Creation::default()
+    let (body, unknown): (Creation, _) = if body.is_empty() {
+        Default::default()
     } else {
-        json::decode(&body)?
+        json::decode_with_unknown(&body, &[])?
     };
     let session = body.into_session(settings, server.random().uuid())?;
     let session = Command::SessionCreate(Box::new(session));
@@ -61,7 +61,8 @@ pub(crate) async fn create<A: Api>(
         #[serde(rename = "ID")]
         id: Uuid,
     }
-    Ok(server.json(&request.params, &Created { id }))
+    let response = server.json(&request.params, &Created { id });
+    Ok(server.with_warning("/v1/session/create", unknown, response))
 }
 
 /// `PUT /v1/session/destroy/ID`.
@@ -268,7 +269,7 @@ mod tests {
     use crate::http::tests::settings;
 
     fn session(body: &str) -> Result<Session, Error> {
-        let body: Creation = json::decode(body.as_bytes())?;
+        let body: Creation = json::decode_with_unknown(body.as_bytes(), &[])?.0;
         body.into_session(&settings(), Uuid::nil())
     }
 

@@ -74,7 +74,7 @@ pub(crate) async fn authorize<A: Api>(
     }
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let questions: Vec<AuthorizeRequest> = json::decode(&body)?;
+    let (questions, unknown): (Vec<AuthorizeRequest>, _) = json::decode_with_unknown(&body, &[])?;
     if questions.len() > AUTHORIZATIONS_MAX {
         return Err(Error::bad_request(format!(
             "Refusing to process more than {AUTHORIZATIONS_MAX} authorizations at once"
@@ -95,7 +95,8 @@ pub(crate) async fn authorize<A: Api>(
         })
     });
     let answers = answers.collect::<Result<Vec<_>, Error>>()?;
-    Ok(server.json(&request.params, &answers))
+    let response = server.json(&request.params, &answers);
+    Ok(server.with_warning("/v1/internal/acl/authorize", unknown, response))
 }
 
 fn allowed<A: Api>(

@@ -22,3 +22,42 @@ async fn leader_overrides_discovery_max_stale() {
         assert_eq!(found.header("x-consul-effective-consistency"), wanted);
     }
 }
+
+#[tokio::test]
+async fn parameters_without_an_effect_are_named() {
+    let bench = TestServer::new();
+    for (method, path, wanted) in [
+        ("PUT", "kv/k?CAS=1&flags=1&stale", r#""CAS", "stale""#),
+        ("GET", "kv/?recurse&stale&filter=a", r#""filter""#),
+        ("GET", "catalog/service/web?passing&tag=a", r#""passing""#),
+        ("GET", "agent/checks?index=1", r#""index""#),
+        ("GET", "health/service/web?passing&tag=a&index=0&dc=dc1", ""),
+        ("GET", "query/q/execute?limit=1", ""),
+    ] {
+        let found = bench.send(method, &format!("/v1/{path}"), "").await;
+        let warning = found.header("x-consul-query-warning");
+        assert_eq!(
+            warning.trim_start_matches("Ignored parameters: "),
+            wanted,
+            "{path}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn unknown_fields_of_sessions_and_chains_are_named() {
+    let bench = TestServer::new();
+    bench.register("a");
+    for (method, path) in [
+        ("PUT", "/v1/session/create"),
+        ("POST", "/v1/discovery-chain/web"),
+    ] {
+        let found = bench
+            .send(method, path, r#"{"Checks":[],"TLL":"10s"}"#)
+            .await;
+        assert!(
+            found.header("x-consul-body-warning").ends_with(": \"TLL\""),
+            "{found:?}"
+        );
+    }
+}

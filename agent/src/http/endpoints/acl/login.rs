@@ -94,7 +94,8 @@ pub(super) async fn oidc_callback<A: Api>(
 ) -> Result<Response, Error> {
     // Pages send along what the provider has added to the URL.
     let body = request.json_body(server.settings()).await?;
-    let sent: CallbackBody = json::decode(&body)?;
+    let added = ["iss", "scope", "session_state"];
+    let (sent, unknown): (CallbackBody, _) = json::decode_with_unknown(&body, &added)?;
     let callback = OidcCallback {
         method: sent.authmethod,
         state: Secret(sent.state),
@@ -106,7 +107,8 @@ pub(super) async fn oidc_callback<A: Api>(
     }
     let done = server.api().oidc_callback(callback).await?;
     let view = TokenView::of(&done.token, &done.names);
-    Ok(server.json(&request.params, &view))
+    let response = server.json(&request.params, &view);
+    Ok(server.with_warning("/v1/acl/oidc/callback", unknown, response))
 }
 
 /// `GET /v1/internal/ui/oidc-auth-methods`: how people can log in, for those who have not yet.
