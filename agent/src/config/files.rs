@@ -80,7 +80,8 @@ pub fn read(paths: &[PathBuf], format: Option<Format>) -> Result<Vec<SourceFile>
         // Skip subfolders and other files, such as Kubernetes' `..data`.
         entries.retain(|entry| {
             let is_known = format.is_some() || Format::of(entry).is_some();
-            is_known && !is_leftover(entry) && entry.is_file()
+            // A broken link stays, so that reading it fails: its target may be the file that enables ACLs.
+            is_known && !is_leftover(entry) && (entry.is_file() || !entry.exists())
         });
         for entry in entries {
             files.push(read_file(&entry, format)?);

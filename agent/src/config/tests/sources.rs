@@ -79,3 +79,13 @@ fn invisible_characters_change_nothing() {
     let text = "\u{200b}{\"data_dir\":\u{a0}\"/d\"}\u{2028}\n";
     assert!(load_text("a.json", text).is_ok());
 }
+
+#[test]
+fn a_broken_link_in_a_directory_is_an_error() {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, is_skipped) in [(".#acl.hcl", true), ("notes", true), ("acl.hcl", false)] {
+        std::os::unix::fs::symlink("gone", folder.path().join(name)).unwrap();
+        let read = crate::config::files::read(&[folder.path().to_owned()], None);
+        assert_eq!(read.is_ok(), is_skipped, "{name}");
+    }
+}
