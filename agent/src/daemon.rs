@@ -2,11 +2,12 @@
 //!
 //! [`run`] has the order of the start. A new listener is bound and served in `api.rs`.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -63,6 +64,8 @@ pub(crate) struct Options {
     pub(crate) settings: FlagSettings,
     /// Name and value of the environment variable that `-bootstrap` requires.
     pub(crate) permit: Option<(String, String)>,
+    /// The last content of each path that is a pipe.
+    pub(crate) piped: Arc<Mutex<BTreeMap<String, String>>>,
 }
 
 /// Why an agent does not start.

@@ -72,6 +72,11 @@ pub trait Process: Send + Sync {
     /// The mistake in the files. Nothing has changed then.
     fn reload(&self) -> Result<(), Box<dyn std::error::Error>>;
 
+    /// The changed settings that the last reload could not apply.
+    fn pending_restart(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
     /// Counts the changes of TLS after which clients have to connect again. A connection from before such a change is
     /// closed after its next response.
     fn tls_changes(&self) -> u64 {

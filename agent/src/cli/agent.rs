@@ -257,6 +257,7 @@ pub(crate) fn parse(args: &[String]) -> Result<Options, Failure> {
             hcl,
         },
         permit,
+        ..Options::default()
     })
 }
 

@@ -158,11 +158,7 @@ async fn write(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let written: bool = serde_json::from_slice(&response.body).map_err(Failure::because(
         &format!("Error writing config entry {kind}/{name}"),
     ))?;
-    let warnings = response.headers.get_all("X-Consul-Config-Warning").iter();
-    let warnings = warnings.filter_map(|value| value.to_str().ok());
-    for warning in warnings.flat_map(|value| value.split("; ")) {
-        io.warn(format!("Warning: {warning}"));
-    }
+    io.warn_of(&response);
     if !written {
         return Err(Failure::Message(format!(
             "Config entry not updated: {kind}/{name}"

@@ -95,6 +95,17 @@ impl Io<'_> {
         1
     }
 
+    /// Prints the warnings of a response about input that has no effect.
+    pub(crate) fn warn_of(&mut self, response: &agent_client::Response) {
+        for header in ["X-Consul-Config-Warning", "X-Consul-Body-Warning"] {
+            let values = response.headers.get_all(header).iter();
+            let values = values.filter_map(|value| value.to_str().ok());
+            for warning in values.flat_map(|value| value.split("; ")) {
+                self.warn(format!("Warning: {warning}"));
+            }
+        }
+    }
+
     /// Prints a message to the error stream. It may contain what a server has answered, so terminal codes are escaped.
     pub(crate) fn warn(&mut self, text: impl AsRef<str>) {
         // An error here cannot be reported anywhere; the exit code still tells.

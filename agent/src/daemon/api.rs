@@ -204,6 +204,10 @@ impl Process for AgentProcess {
         Ok(self.reloader.reload()?)
     }
 
+    fn pending_restart(&self) -> Vec<&'static str> {
+        self.reloader.pending_restart()
+    }
+
     fn debug_config(&self, settings: &http::Settings) -> serde_json::Value {
         let config = self.reloader.current();
         http::debug_config(&config, settings.node_id, settings.build)

@@ -1,5 +1,6 @@
 //! Reloads the configuration of a running agent.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use arc_swap::ArcSwap;
@@ -33,6 +34,7 @@ struct Inner {
     log: Log,
     service_manager: ServiceManager,
     current: ArcSwap<Config>,
+    pending_restart: ArcSwap<Vec<&'static str>>,
     /// Held during a reload: signals and requests arrive on several threads.
     reloading: Mutex<()>,
     /// The node that applies the settings, once it is started.
@@ -45,7 +47,20 @@ struct Inner {
 
 /// Loads and validates the configuration that the command line describes.
 pub(super) fn load(flags: &Options, machine: &Machine) -> Result<Loaded, config::Error> {
-    let files = config::files::read(&flags.paths, flags.format)?;
+    let mut files = config::files::read(&flags.paths, flags.format)?;
+    // A pipe is empty once it has been read, which must not remove its settings.
+    for file in files
+        .iter_mut()
+        .filter(|file| !Path::new(&file.name).is_file())
+    {
+        let mut piped = flags.piped.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = piped.entry(file.name.clone()).or_default();
+        if file.text.is_empty() {
+            file.text.clone_from(kept);
+        } else {
+            kept.clone_from(&file.text);
+        }
+    }
     let mut loaded = config::load(&files, &flags.settings, machine)?;
     if let Some((name, value)) = &flags.permit {
         let found = std::env::var(name).ok();
@@ -80,6 +95,7 @@ impl Reloader {
                 log,
                 service_manager,
                 current: ArcSwap::from_pointee(config),
+                pending_restart: ArcSwap::default(),
                 reloading: Mutex::default(),
                 node: OnceLock::new(),
                 watches: OnceLock::new(),
@@ -112,6 +128,11 @@ impl Reloader {
     /// The current configuration.
     pub(super) fn current(&self) -> Arc<Config> {
         self.inner.current.load_full()
+    }
+
+    /// The changed settings that the last reload could not apply.
+    pub(super) fn pending_restart(&self) -> Vec<&'static str> {
+        self.inner.pending_restart.load().to_vec()
     }
 
     /// What the command line says about the configuration.
@@ -156,11 +177,16 @@ impl Reloader {
             log,
             service_manager: _,
             current,
+            pending_restart,
             reloading: _,
             node,
             watches,
             dns,
         } = &*self.inner;
+        // First, because logrotate needs it also while the configuration is invalid.
+        if let Err(error) = log.reopen() {
+            tracing::error!(target: "agent", %error, "Cannot reopen the log file, still writing to the old one");
+        }
         let loaded = load(flags, machine)?;
         if let Some(node) = node.get() {
             node.reload(&loaded.config)?;
@@ -173,10 +199,8 @@ impl Reloader {
         for key in &diff.restart {
             tracing::warn!(target: "agent", key, "The setting changed but needs a restart of the agent to take effect");
         }
+        pending_restart.store(Arc::new(diff.restart));
         log.set_level(loaded.config.log.level);
-        if let Err(error) = log.reopen() {
-            tracing::error!(target: "agent", %error, "Cannot reopen the log file, still writing to the old one");
-        }
         if let Some(watches) = watches.get() {
             watches.apply(&loaded.config.watches);
         }

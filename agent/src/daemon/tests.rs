@@ -266,6 +266,7 @@ async fn a_reload_applies_what_it_can_and_keeps_the_rest() {
     bed.reloader.reload().expect("valid");
     assert!(bed.reloader.current().leave_on_terminate);
     assert_eq!(bed.reloader.current().node_name, "a", "needs a restart");
+    assert_eq!(bed.reloader.pending_restart(), ["node_name"]);
     std::fs::write(&path, "leave_on_terminate = fals").expect("written");
     let error = bed.reloader.reload().expect_err("broken").to_string();
     assert!(
@@ -276,6 +277,26 @@ async fn a_reload_applies_what_it_can_and_keeps_the_rest() {
         bed.reloader.current().leave_on_terminate,
         "the old settings stay"
     );
+}
+
+#[test]
+fn settings_from_a_pipe_survive_a_reload() {
+    use std::io::{self, Write as _};
+    use std::os::fd::AsRawFd as _;
+    let (reader, mut writer) = io::pipe().expect("a pipe");
+    writer
+        .write_all(br#"service { name = "web" }"#)
+        .expect("written");
+    drop(writer);
+    let flags = parsed(&format!(
+        "-dev -config-format=hcl -config-file=/dev/fd/{}",
+        reader.as_raw_fd()
+    ));
+    let dir = tempfile::tempdir().expect("a folder");
+    for _ in 0..2 {
+        let loaded = load(&flags, &machine(&dir)).expect("valid");
+        assert_eq!(loaded.config.services.len(), 1);
+    }
 }
 
 #[test]

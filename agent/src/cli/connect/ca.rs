@@ -105,7 +105,7 @@ async fn set_config(args: &[String], io: &mut Io<'_>) -> CommandResult {
         .put(&path, config.to_string())
         .await
         .map_err(Failure::because(prefix))?;
-    Response::success(response).map_err(Failure::because(prefix))?;
+    io.warn_of(&response.success().map_err(Failure::because(prefix))?);
     writeln!(io.out, "Configuration updated!")?;
     Ok(0)
 }

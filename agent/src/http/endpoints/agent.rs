@@ -202,7 +202,13 @@ pub(crate) async fn reload<A: Api>(server: &Server<A>) -> Result<Response, Error
         .wait_for_disk(reload)
         .await?
         .map_err(Error::internal)?;
-    Ok(empty(StatusCode::OK))
+    let mut response = empty(StatusCode::OK);
+    let pending = server.process().pending_restart().join(", ");
+    if !pending.is_empty() {
+        let text = format!("these changes need a restart of the agent: {pending}");
+        response.set("X-Consul-Config-Warning", Value::Text(text));
+    }
+    Ok(response)
 }
 
 /// `GET /v1/agent/metrics`: the metrics of the last complete interval, as JSON or for Prometheus.
