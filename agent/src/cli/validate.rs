@@ -121,18 +121,55 @@ fn check_start(config: &Config) -> Result<(), String> {
     });
     for (key, path) in files.chain(sockets) {
         let shown = path.display();
-        // A name without a folder is in the current one.
-        let folder = path
-            .parent()
-            .filter(|folder| !folder.as_os_str().is_empty());
-        if folder.is_some_and(|folder| !folder.is_dir()) {
+        // The agent chooses the name of the log in a folder.
+        let is_folder = key == "log_file" && path.to_string_lossy().ends_with('/');
+        let folder = if is_folder {
+            Some(path.as_path())
+        } else {
+            path.parent()
+        };
+        // The start creates the data directory and its parents. The empty path, which is the current folder, is one of them.
+        if folder.is_some_and(|folder| !folder.is_dir() && !config.data_dir.starts_with(folder)) {
             return Err(format!("{key}: the directory of {shown} does not exist"));
         }
-        if path.is_dir() {
+        if path.is_dir() && !is_folder {
             return Err(format!("{key}: {shown} is a directory"));
         }
     }
+    check_listeners(config)?;
     check_definitions(config).map_err(|error| error.to_string())
+}
+
+/// Checks that no two listeners have the same TCP address.
+fn check_listeners(config: &Config) -> Result<(), String> {
+    let mut listeners = vec![("serf_lan", config.gossip_bind())];
+    listeners.extend(config.server.then_some(("server", config.rpc_bind())));
+    listeners.extend(config.wan_bind().map(|address| ("serf_wan", address)));
+    listeners.extend(config.dns.addresses.iter().map(|address| ("dns", *address)));
+    for (key, addresses) in [
+        ("http", &config.http),
+        ("https", &config.https),
+        ("grpc", &config.grpc.addresses),
+        ("grpc_tls", &config.grpc.tls_addresses),
+    ] {
+        for address in addresses {
+            if let HttpAddress::Tcp(address) = address {
+                listeners.push((key, *address));
+            }
+        }
+    }
+    while let Some((key, a)) = listeners.pop() {
+        for (other, b) in &listeners {
+            let has_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
+            let overlaps = a.ip() == b.ip() || (has_wildcard && a.is_ipv4() == b.is_ipv4());
+            if overlaps && a.port() == b.port() {
+                return Err(format!(
+                    "ports.{key} on {a} conflicts with ports.{other} on {b}: change a port or an address"
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Checks the settings on which services and checks depend.
@@ -198,6 +235,11 @@ mod tests {
                 r#"log_file = "/none/a.log""#,
                 "log_file: the directory of /none/a.log does not exist",
             ),
+            ("ports { http = 8600 }", "conflicts with ports.dns"),
+            (
+                r#"client_addr = "0.0.0.0 127.0.0.1""#,
+                "conflicts with ports.http",
+            ),
             (r#"pid_file = "/""#, "pid_file: / is a directory"),
             (
                 r#"data_dir = "/proc/self/status/d""#,
@@ -224,6 +266,9 @@ mod tests {
             assert!(found.contains(wanted), "{text}: {found}");
         }
         let fine = r#"
+            log_file = "/proc/"
+            pid_file = "/d/pid"
+            client_addr = "0.0.0.0 ::1"
             service { name = "web" connect { sidecar_service {} } }
             check { name = "c" service_id = "web-sidecar-proxy" ttl = "1m" }
         "#;

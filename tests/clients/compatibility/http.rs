@@ -10,6 +10,8 @@ pub(super) const GENERAL: &[&str] = &[
     "Requests beyond a [limit](limits.md) are refused at once with 429 or 503 and `Retry-After`.",
     "`limits.request_limits` and `limits.rpc_rate` refuse requests with Consul's codes and texts. Consul's agents then retry for up to 7 s; these do not.",
     "`metrics_prefix`, `prefix_filter` and `filter_default` apply only to [pushed metrics](../operate/monitoring.md#names-and-filters). Consul also applies them to `/v1/agent/metrics`.",
+    "Some configuration values that Consul accepts are refused at the start, with their place: an empty `node_name`, `log_level` or address to join, 0 or less in place of a default, a host name in `recursors`, a `probe_timeout` that reaches `probe_interval`, and one service ID in two files.",
+    "A reload does not apply `limits.*_max_conns_per_client`, `raft_*`, `telemetry`, `enable_debug`, `discard_check_output` and `config_entries`, unlike Consul's. It names them if they have changed.",
     "The Enterprise parameters `ns` and `partition` are refused, and `segment` has no effect.",
     "`retry_join` takes the providers [`aws`, `gce` and `azure`](../operate/cloud-auto-join.md), and `k8s`, which finds pods with the service account of the agent's own pod. Other providers are refused: use addresses, or a DNS name that resolves to the servers.",
     "`retry_join` keeps retrying while only the agent itself responds. For Consul, reaching its own address is a join.",
