@@ -55,7 +55,7 @@ struct Flags {
     #[arg(long)]
     verbose: Option<bool>,
     /// Time without any response after which the command exits
-    #[arg(long, default_value = "1s")]
+    #[arg(long, default_value = "2s")]
     wait: GoDuration,
     /// Time for the job to replicate to all servers before nodes are notified
     #[arg(long, default_value = "200ms")]
@@ -88,9 +88,18 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         words if flags.shell => spec.command = words.join(" "),
         words => spec.args = words.to_vec(),
     }
-    let client = flags.api.client(io)?;
+    let datacenter = flags.datacenter.as_deref().filter(|dc| !dc.is_empty());
+    let client = flags.api.client(io)?.in_datacenter(datacenter);
     let verbose = flags::on(flags.verbose);
-    let session = create_session(&client, &flags).await?;
+    let mut session = create_session(&client, None).await;
+    // The agent's node is not in the catalog of another datacenter.
+    if session.is_err()
+        && datacenter.is_some()
+        && let Some(server) = healthy_server(&client).await
+    {
+        session = create_session(&client, Some(&server)).await;
+    }
+    let session = session?;
     if verbose {
         writeln!(io.out, "Created remote execution session: {session}")?;
     }
@@ -111,17 +120,29 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     done
 }
 
-async fn create_session(client: &Client, flags: &Flags) -> Result<String, Failure> {
+/// The node name of a server whose checks pass.
+async fn healthy_server(client: &Client) -> Option<String> {
+    let found: serde_json::Value = client
+        .get_json("/v1/health/service/consul?passing")
+        .await
+        .ok()?;
+    found[0]["Node"]["Node"].as_str().map(str::to_owned)
+}
+
+/// Creates a session of this node, or else of the agent's.
+async fn create_session(client: &Client, node: Option<&str>) -> Result<String, Failure> {
     #[derive(Deserialize)]
     struct Created {
         #[serde(rename = "ID")]
         id: String,
     }
     let body = json!({
-        "Name": "Remote Exec", "TTL": agent_types::duration::print(SESSION_TTL), "Behavior": "delete", "Checks": [],
+        "Name": "Remote Exec",
+        "Node": node, "TTL": agent_types::duration::print(SESSION_TTL), "Behavior": "delete", "Checks": [],
     });
-    let path = format!("/v1/session/create{}", flags.datacenter_query());
-    let created = client.put_json(&path, Bytes::from(body.to_string())).await;
+    let created = client
+        .put_json("/v1/session/create", Bytes::from(body.to_string()))
+        .await;
     let created: Created = created.map_err(Failure::because("Failed to create session"))?;
     Ok(created.id)
 }
@@ -137,17 +158,6 @@ async fn renew(client: Client, session: String) {
     }
 }
 
-impl Flags {
-    fn datacenter_query(&self) -> String {
-        query(self.params())
-    }
-
-    fn params(&self) -> Vec<(&str, Option<&str>)> {
-        let given = self.datacenter.as_deref().filter(|dc| !dc.is_empty());
-        given.map(|dc| ("dc", Some(dc))).into_iter().collect()
-    }
-}
-
 impl Job<'_> {
     fn folder(&self) -> String {
         format!("{}/{}/", self.flags.prefix.trim_matches('/'), self.session)
@@ -157,7 +167,7 @@ impl Job<'_> {
         let verbose = flags::on(self.flags.verbose);
         let put = KvPut {
             acquire: Some(self.session.clone()),
-            datacenter: self.flags.datacenter.clone().filter(|dc| !dc.is_empty()),
+
             ..KvPut::default()
         };
         let failed = "Failed to create job file";
@@ -188,14 +198,14 @@ impl Job<'_> {
         }
         let prefix = self.flags.prefix.trim_matches('/');
         let payload = json!({"Prefix": prefix, "Session": self.session});
-        let mut params = self.flags.params();
+        let mut params = Vec::new();
         for (name, value) in [
             ("node", &self.flags.node),
             ("service", &self.flags.service),
             ("tag", &self.flags.tag),
         ] {
             if !value.is_empty() {
-                params.push((name, Some(value)));
+                params.push((name, Some(value.as_str())));
             }
         }
         let path = format!("/v1/event/fire/{EVENT}{}", query(params));
@@ -283,7 +293,7 @@ impl Job<'_> {
         if what != EXIT && !what.starts_with(OUTPUT) {
             return Ok(Event::Other);
         }
-        let pair = self.client.kv_get(key, &self.flags.params()).await;
+        let pair = self.client.kv_get(key, &[]).await;
         let pair = pair.map_err(Failure::because("Failed to read results"))?;
         let value = pair.map(|pair| pair.value).unwrap_or_default();
         let text = String::from_utf8_lossy(&value);
@@ -310,8 +320,7 @@ impl Job<'_> {
     /// A blocking query for the keys of the job. Returns them with their index.
     async fn keys(&self, index: u64) -> Result<(Vec<String>, u64), Error> {
         let number = index.to_string();
-        let mut params = self.flags.params();
-        params.push(("keys", None));
+        let mut params = vec![("keys", None)];
         if index > 0 {
             params.extend([("index", Some(number.as_str())), ("wait", Some("10s"))]);
         }
@@ -333,13 +342,9 @@ impl Job<'_> {
 
     /// Destroys the session and deletes the keys. Errors are ignored, because the keys expire with the session.
     async fn clean_up(&self) {
-        let query = self.flags.datacenter_query();
-        let path = format!("/v1/session/destroy/{}{query}", self.session);
+        let path = format!("/v1/session/destroy/{}", self.session);
         let _ = self.client.put(&path, Bytes::new()).await;
-        let mut params = self.flags.params();
-        params.push(("recurse", None));
-        let folder = self.folder();
-        let path = format!("/v1/kv/{}{}", escape_path(&folder), self::query(params));
+        let path = format!("/v1/kv/{}?recurse", escape_path(&self.folder()));
         let _ = self.client.delete(&path).await;
     }
 }

@@ -151,6 +151,21 @@ fn exec_writes_a_job_and_prints_its_results() {
 }
 
 #[test]
+fn exec_in_another_datacenter_has_the_session_of_a_server_there() {
+    let answers = [
+        (500, "Missing node registration"),
+        (200, r#"[{"Node":{"Node":"s2"}}]"#),
+        (200, r#"{"ID":"s"}"#),
+    ];
+    let ran = ran("exec -datacenter=dc2 uptime", &answers);
+    assert!(ran.bodies[2].contains(r#""Node":"s2""#), "{ran:?}");
+    assert!(
+        ran.sent.iter().all(|line| line.ends_with("dc=dc2")),
+        "{ran:?}"
+    );
+}
+
+#[test]
 fn debug_checks_its_flags_before_it_creates_a_folder() {
     for (line, wanted) in [
         ("debug -duration=1s", "duration must be longer than 10s"),
