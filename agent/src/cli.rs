@@ -234,6 +234,18 @@ fn run(args: &[String], io: &mut Io<'_>) -> u8 {
             return 127;
         }
     };
+    let mut out = io::DiscardWhenClosed(&mut *io.out);
+    // A stream that is only output ends with its reader.
+    let out: &mut dyn std::io::Write = match command {
+        Command::Monitor => &mut *out.0,
+        _ => &mut out,
+    };
+    let io = &mut Io {
+        out,
+        err: &mut *io.err,
+        input: &mut *io.input,
+        env: io.env,
+    };
     let result = run_command(command, args, io);
     let name = command::name(&command);
     let name = match &result {

@@ -31,6 +31,25 @@ pub(crate) enum Failure {
     Output(io::Error),
 }
 
+/// Discards the output once its reader has gone, so that `kv import | head` imports all keys and has the true exit code.
+pub(super) struct DiscardWhenClosed<'a>(pub(super) &'a mut dyn Write);
+
+impl Write for DiscardWhenClosed<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.0.write(bytes) {
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(bytes.len()),
+            result => result,
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self.0.flush() {
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+            result => result,
+        }
+    }
+}
+
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         Failure::Output(error)
@@ -83,7 +102,7 @@ impl Io<'_> {
         };
         match result.and_then(|code| self.out.flush().map(|()| code)) {
             Ok(code) => code,
-            // The reader stopped early, as in `agent kv get -recurse | head`.
+            // The reader stopped early, as in `agent monitor | head`.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => 0,
             Err(error) => self.fail(format!("cannot write the output: {error}")),
         }

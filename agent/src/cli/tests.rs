@@ -26,6 +26,21 @@ struct Ran {
 
 /// Runs `line` (split at spaces) against an agent that gives `answers`.
 fn run_with(line: &str, input: &str, env: &[(&str, &str)], answers: &[ScriptedAnswer]) -> Ran {
+    let mut out = Vec::new();
+    let ran = run_into(&mut out, line, input, env, answers);
+    Ran {
+        out: String::from_utf8(out).expect("UTF-8"),
+        ..ran
+    }
+}
+
+fn run_into(
+    out: &mut dyn Write,
+    line: &str,
+    input: &str,
+    env: &[(&str, &str)],
+    answers: &[ScriptedAnswer],
+) -> Ran {
     // The agent lives in a runtime of its own: a command brings its own.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -51,9 +66,9 @@ fn run_with(line: &str, input: &str, env: &[(&str, &str)], answers: &[ScriptedAn
             .map(|(_, v)| (*v).to_owned());
         found.or_else(|| (name == "CONSUL_HTTP_ADDR").then(|| address.clone()))
     };
-    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut err = Vec::new();
     let mut io = Io {
-        out: &mut out,
+        out,
         err: &mut err,
         input: &mut input.as_bytes(),
         env: &env,
@@ -64,7 +79,7 @@ fn run_with(line: &str, input: &str, env: &[(&str, &str)], answers: &[ScriptedAn
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("UTF-8");
     Ran {
         code,
-        out: text(out),
+        out: String::new(),
         err: text(err).replace(&server.address, "ADDR"),
         sent: server.lines(),
         bodies: server
@@ -558,6 +573,19 @@ fn a_closed_pipe_is_an_end_and_a_full_disk_a_failure() {
         assert_eq!(run(&["version".to_owned()], &mut io), wanted);
         assert_eq!(err.is_empty(), wanted == 0);
     }
+}
+
+#[test]
+fn a_closed_pipe_changes_neither_the_writes_nor_the_exit_code() {
+    let out = &mut Closed(io::ErrorKind::BrokenPipe);
+    let keys = r#"[{"key":"a"},{"key":"b"}]"#;
+    let import = run_into(out, "kv import -", keys, &[], &[(200, "true"); 2]);
+    assert_eq!((import.code, import.sent.len()), (0, 2));
+    let denied = [(200, r#"{"Allowed":false}"#)];
+    assert_eq!(
+        run_into(out, "intention check a b", "", &[], &denied).code,
+        1
+    );
 }
 
 const AUTOPILOT: &str = r#"{"CleanupDeadServers":true,"LastContactThreshold":"200ms","MaxTrailingLogs":250,"MinQuorum":0,
