@@ -149,7 +149,7 @@ async fn find_nodes(flags: &NodesFlags, client: &Client) -> Result<(Vec<Node>, b
             params.push((name, Some(value)));
         }
     }
-    let path = match &flags.service {
+    let path = match flags.service.as_ref().filter(|name| !name.is_empty()) {
         Some(service) => format!("/v1/catalog/service/{}", escape_path(service)),
         None => "/v1/catalog/nodes".to_owned(),
     };
@@ -258,7 +258,7 @@ async fn find_services(
         tags: Option<Vec<String>>,
     }
     let failed = "Error listing services";
-    if let Some(node) = &flags.node {
+    if let Some(node) = flags.node.as_ref().filter(|name| !name.is_empty()) {
         let params = query(flags.server.params());
         let path = format!("/v1/catalog/node/{}{params}", escape_path(node));
         let (found, may_be_filtered) = list::<Option<OnNode>>(client, &path, failed).await?;

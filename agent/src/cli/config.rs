@@ -123,7 +123,7 @@ struct WriteFlags {
     /// Check-and-set: write only if the entry's ModifyIndex is -modify-index
     #[arg(long)]
     cas: Option<bool>,
-    /// ModifyIndex that -cas requires; 0 means that the entry must not exist
+    /// ModifyIndex that -cas requires; 0 means that the entry must not exist [default: 0]
     #[arg(long)]
     modify_index: Option<u64>,
     /// File with the entry, or `-`
@@ -138,7 +138,8 @@ async fn write(args: &[String], io: &mut Io<'_>) -> CommandResult {
             "Must provide exactly one positional argument to specify the config entry to write";
         return Err(Failure::Usage(text.into()));
     };
-    let index = index(flags::on(flags.cas), flags.modify_index)?;
+    let cas = flags::on(flags.cas);
+    let index = index(cas, flags.modify_index.or(cas.then_some(0)))?;
     let document = DocumentFile::read(file, UNREADABLE, io)?;
     let entry = document.to_json();
     let (kind, name) = names(&entry, &document)?;

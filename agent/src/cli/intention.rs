@@ -202,11 +202,11 @@ async fn create(args: &[String], io: &mut Io<'_>) -> CommandResult {
 /// The intentions to create, in the API's JSON.
 fn intentions(flags: &CreateFlags, io: &mut Io<'_>) -> Result<Vec<Value>, Failure> {
     if flags::on(flags.file) {
+        if flags.arguments.is_empty() {
+            io.warn("Warning: no file was given, so no intention is created");
+        }
         let files = flags.arguments.iter();
-        let read = files.map(|file| DocumentFile::read(file, config::UNREADABLE, io));
-        return read
-            .map(|document| document.map(|document| document.to_json()))
-            .collect();
+        return files.map(|file| from_file(file, flags, io)).collect();
     }
     let [source, destination] = &flags.arguments[..] else {
         let text = "Error: command requires exactly two arguments: src and dst";
@@ -228,6 +228,29 @@ fn intentions(flags: &CreateFlags, io: &mut Io<'_>) -> Result<Vec<Value>, Failur
     let intention = json!({"SourceName": source, "DestinationName": destination, "SourceType": "consul",
                            "Action": action, "Meta": meta});
     Ok(vec![intention])
+}
+
+fn from_file(file: &str, flags: &CreateFlags, io: &mut Io<'_>) -> Result<Value, Failure> {
+    let mut intention = DocumentFile::read(file, config::UNREADABLE, io)?.to_json();
+    // The API takes the fields in any case.
+    for name in ["SourceName", "DestinationName", "Action"] {
+        if let Some(fields) = intention.as_object_mut()
+            && let Some(key) = fields
+                .keys()
+                .find(|key| key.eq_ignore_ascii_case(name))
+                .cloned()
+            && key != name
+            && let Some(value) = fields.shift_remove(&key)
+        {
+            fields.insert(name.to_owned(), value);
+        }
+    }
+    if flags::on(flags.deny) && intention["Action"] != "deny" {
+        return Err(Failure::Usage(format!(
+            "-deny contradicts {file}: set its Action to \"deny\". Nothing was changed."
+        )));
+    }
+    Ok(intention)
 }
 
 /// The path of the intention between two services.

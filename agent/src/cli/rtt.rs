@@ -51,13 +51,15 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         Some(second) => second.clone(),
         None => own_name(&client, flags::on(flags.wan)).await?,
     };
-    if flags::on(flags.wan) && [first, &second].iter().any(|n| n.split('.').count() != 2) {
+    if flags::on(flags.wan) && [first, &second].iter().any(|n| !n.contains('.')) {
         let text = "Node names must be specified as <node name>.<datacenter> with -wan";
         return Err(Failure::Message(text.into()));
     }
     let coordinates = coordinates(&client, flags::on(flags.wan)).await?;
     let find = |node: &str| {
-        let found = coordinates.iter().find(|entry| entry.node == node);
+        let found = coordinates
+            .iter()
+            .find(|entry| entry.node.eq_ignore_ascii_case(node));
         found.ok_or_else(|| {
             Failure::Message(format!("Could not find a coordinate for node {node:?}"))
         })

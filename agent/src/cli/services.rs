@@ -81,7 +81,7 @@ async fn register(args: &[String], io: &mut Io<'_>) -> CommandResult {
             return Err(Failure::Usage(text.into()));
         }
         (_, true) => vec![from_flags(&flags)?],
-        ("", false) => files::read(&flags.file)?,
+        ("", false) => files::read(&flags.file, io)?,
         (_, false) => {
             let text = "-name cannot be combined with files";
             return Err(Failure::Usage(text.into()));
@@ -149,7 +149,7 @@ async fn deregister(args: &[String], io: &mut Io<'_>) -> CommandResult {
             return Err(Failure::Usage(text.into()));
         }
         (id, true) => vec![id.to_owned()],
-        ("", false) => files::read(&flags.file)?.iter().map(id_of).collect(),
+        ("", false) => files::read(&flags.file, io)?.iter().map(id_of).collect(),
         (_, false) => return Err(Failure::Usage("-id cannot be combined with files".into())),
     };
     let client = flags.api.client(io)?;

@@ -59,7 +59,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("watch", args)?;
+    let flags: Flags = flags::parse("watch", &join_passingonly(args))?;
     let watched = watched(&flags)?;
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
     if flags.command.is_empty() {
@@ -100,6 +100,20 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             last = Some(value);
         }
     }
+}
+
+/// In Consul, `-passingonly` takes a value, so that the `true` of `-passingonly true` is not the command.
+fn join_passingonly(args: &[String]) -> Vec<String> {
+    let mut args = args.to_vec();
+    let has_value = |pair: &[String]| {
+        matches!(pair[0].as_str(), "-passingonly" | "--passingonly")
+            && agent_types::go_bool::parse(&pair[1]).is_some()
+    };
+    if let Some(at) = args.windows(2).position(has_value) {
+        let value = args.remove(at + 1);
+        args[at] = format!("-passingonly={value}");
+    }
+    args
 }
 
 /// Waits for data that is newer than `seen`, and tries again after failures.

@@ -9,7 +9,8 @@ use flate2::write::GzEncoder;
 
 /// The path of a folder's archive, which is beside the folder.
 pub(super) fn path_of(folder: &Path) -> PathBuf {
-    let mut name = folder.as_os_str().to_owned();
+    // Without a final slash, which would put the archive into the folder that is deleted.
+    let mut name = folder.components().as_path().as_os_str().to_owned();
     name.push(".tar.gz");
     name.into()
 }
@@ -40,6 +41,11 @@ mod tests {
     use flate2::read::GzDecoder;
 
     use super::*;
+
+    #[test]
+    fn the_archive_is_outside_its_folder() {
+        assert_eq!(path_of(Path::new("a/b/")), Path::new("a/b.tar.gz"));
+    }
 
     #[test]
     fn an_archive_contains_the_folder_and_replaces_it() {

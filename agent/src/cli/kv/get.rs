@@ -6,8 +6,9 @@ use clap::Parser;
 
 use super::one_key;
 use crate::cli::api::{ApiFlags, ServerFlags};
+use crate::cli::omissions::Omissions;
 use crate::cli::{CommandResult, Failure, Io, escape, flags};
-use agent_client::KvPair;
+use agent_client::{KvPair, escape_path, query};
 
 /// Prints the value of a key, or with -recurse or -keys all keys with a prefix.
 #[derive(Parser)]
@@ -22,7 +23,7 @@ struct Flags {
     /// Print the metadata of each key: indexes, flags and session
     #[arg(long)]
     detailed: Option<bool>,
-    /// List the names of the keys with the prefix, each up to the next -separator
+    /// List the names of the keys with the prefix, each up to the next -separator unless -recurse is given
     #[arg(long)]
     keys: Option<bool>,
     /// Print all keys with the prefix and their values
@@ -46,25 +47,41 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let params = flags.server.params();
     let failed = "Error querying Consul agent";
-    if on(flags.keys) {
-        let keys = client.kv_keys(key, &flags.separator, &params).await;
+    let mut omissions = Omissions::default();
+    let list = |more: &[(&str, Option<&str>)]| {
+        format!(
+            "/v1/kv/{}{}",
+            escape_path(key),
+            query([more, &params[..]].concat())
+        )
+    };
+    if on(flags.keys) && !(on(flags.recurse) && on(flags.detailed)) {
+        let separator = if on(flags.recurse) {
+            ""
+        } else {
+            &flags.separator
+        };
+        let path = list(&[("keys", None), ("separator", Some(separator))]);
+        let keys = omissions.read_list::<String>(&client, &path).await;
+        omissions.warn(io);
         for key in keys.map_err(Failure::because(failed))? {
             writeln!(io.out, "{}", escape::line(&key))?;
         }
         return Ok(0);
     }
     if on(flags.recurse) {
-        let pairs = client
-            .kv_list(key, &params)
-            .await
-            .map_err(Failure::because(failed))?;
+        let pairs = omissions
+            .read_list::<KvPair>(&client, &list(&[("recurse", None)]))
+            .await;
+        let pairs = pairs.map_err(Failure::because(failed))?;
+        omissions.warn(io);
         for (i, pair) in pairs.iter().enumerate() {
             match on(flags.detailed) {
                 true => {
                     if i > 0 {
                         writeln!(io.out)?;
                     }
-                    print_detailed(pair, on(flags.base64), io)?;
+                    print_detailed(pair, &flags, io)?;
                 }
                 false => {
                     write!(io.out, "{}:", escape::line(&pair.key))?;
@@ -82,7 +99,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         return Err(Failure::Message(format!("Error! No key exists at: {key}")));
     };
     match on(flags.detailed) {
-        true => print_detailed(&pair, on(flags.base64), io)?,
+        true => print_detailed(&pair, &flags, io)?,
         false => print_value(&pair, on(flags.base64), io)?,
     }
     Ok(0)
@@ -97,7 +114,7 @@ fn print_value(pair: &KvPair, base64: bool, io: &mut Io<'_>) -> std::io::Result<
     io.out.write_all(b"\n")
 }
 
-fn print_detailed(pair: &KvPair, base64: bool, io: &mut Io<'_>) -> std::io::Result<()> {
+fn print_detailed(pair: &KvPair, flags: &Flags, io: &mut Io<'_>) -> std::io::Result<()> {
     let session = match pair.session.as_deref() {
         None | Some("") => "-",
         Some(session) => session,
@@ -112,6 +129,9 @@ fn print_detailed(pair: &KvPair, base64: bool, io: &mut Io<'_>) -> std::io::Resu
     ] {
         writeln!(io.out, "{name:<17}{}", escape::line(&value))?;
     }
+    if flags::on(flags.keys) {
+        return Ok(());
+    }
     write!(io.out, "{:<17}", "Value")?;
-    print_value(pair, base64, io)
+    print_value(pair, flags::on(flags.base64), io)
 }

@@ -71,7 +71,11 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         let value = go_base64::decode(entry.value.unwrap_or_default().as_bytes());
         let value = value.map_err(Failure::because(&failed))?;
         let number = entry.flags.unwrap_or(0);
-        pairs.push((join(&flags.prefix, &entry.key), number, value));
+        pairs.push((
+            join(super::strip_slash(&flags.prefix), &entry.key),
+            number,
+            value,
+        ));
     }
     let client = flags.api.client(io)?;
     for (key, number, value) in pairs {

@@ -4,20 +4,27 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::cli::Failure;
+use crate::cli::{Failure, Io};
 use crate::config::files::{self, Format};
 use crate::config::{Error, SourceFile};
 use crate::service_definition::unknown_fields;
 use agent_types::document;
 
 /// All services that files and folders define, as the API takes them.
-pub(super) fn read(paths: &[String]) -> Result<Vec<Value>, Failure> {
+pub(super) fn read(paths: &[String], io: &mut Io<'_>) -> Result<Vec<Value>, Failure> {
     let failed = |error: Error| Failure::Message(error.to_string());
     let mut services = Vec::new();
     for path in paths {
         let before = services.len();
         for file in files::read(&[path.into()], format_of(Path::new(path))).map_err(failed)? {
             services.extend(services_in(&file).map_err(Failure::Message)?);
+            let layer = files::parse_single(&file).map_err(failed)?;
+            if !layer.check.is_empty() || !layer.checks.is_empty() {
+                let name = &file.name;
+                io.warn(format!(
+                    "Warning: {name}: checks outside a service block are ignored"
+                ));
+            }
         }
         if services.len() == before {
             return Err(Failure::Message(format!("{path} defines no service")));

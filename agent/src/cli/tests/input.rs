@@ -242,3 +242,68 @@ fn login_needs_a_bearer_token() {
     let both = bad(&format!("{line} -type=oidc"), &[]);
     assert!(both.contains("Cannot use '-bearer-token-file'"), "{both}");
 }
+
+#[test]
+fn flags_mean_what_they_mean_in_consul() {
+    for (line, input, answer, wanted) in [
+        (
+            "kv get -keys -recurse a",
+            "",
+            "[]",
+            "/v1/kv/a?keys&separator=",
+        ),
+        (
+            "kv import -prefix=/p -",
+            r#"[{"key":"k"}]"#,
+            "true",
+            "/v1/kv/p/k?flags=0",
+        ),
+        ("catalog nodes -service=", "", "[]", "/v1/catalog/nodes"),
+        ("catalog services -node=", "", "{}", "/v1/catalog/services"),
+        (
+            "config write -cas -",
+            r#"{"Kind":"mesh"}"#,
+            "true",
+            "/v1/config?cas=0",
+        ),
+        (
+            "watch -passingonly false -type=service -service=a",
+            "",
+            "[]",
+            "/v1/health/service/a",
+        ),
+    ] {
+        let ran = run_with(line, input, &[], &[(200, answer)]);
+        assert!(
+            ran.code == 0 && ran.sent[0].ends_with(wanted),
+            "{line}: {ran:?}"
+        );
+    }
+}
+
+#[test]
+fn deny_never_creates_an_intention_that_allows() {
+    for (action, wanted) in [("allow", ""), ("deny", "Created: a => b (deny)\n")] {
+        let file = format!(r#"{{"sourcename":"a","destinationname":"b","action":"{action}"}}"#);
+        let ran = run_with("intention create -deny -file -", &file, &[], &[(200, "{}")]);
+        assert_eq!(
+            (ran.out.as_str(), ran.sent.is_empty()),
+            (wanted, wanted.is_empty())
+        );
+    }
+}
+
+#[test]
+fn a_check_beside_its_service_is_named() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = r#"service { name = "a" } check { name = "c" service_id = "a" ttl = "1m" }"#;
+    std::fs::write(&file, text).unwrap();
+    let ran = ran(
+        &format!("services register {}", file.path().display()),
+        &[(200, "")],
+    );
+    assert!(
+        ran.code == 0 && ran.err.contains("checks outside a service"),
+        "{ran:?}"
+    );
+}
