@@ -30,6 +30,7 @@ mod exec;
 mod flags;
 mod force_leave;
 mod history;
+mod ignored;
 mod info;
 mod intention;
 mod io;

@@ -6,7 +6,7 @@ use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::api::{ApiFlags, IgnoredServerFlags, ServerFlags};
-use super::{CommandResult, Failure, Io, command, escape, flags};
+use super::{CommandResult, Failure, Io, command, escape, flags, ignored};
 use agent_client::{Client, Response, escape_path, query};
 
 mod auth_method;
@@ -468,7 +468,7 @@ struct SetAgentTokenFlags {
 }
 
 async fn set_agent_token(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: SetAgentTokenFlags = flags::parse("acl set-agent-token", args)?;
+    let flags: SetAgentTokenFlags = ignored::parse("acl set-agent-token", args, io)?;
     let (kind, secret) = match &flags.words[..] {
         [kind, secret] => (kind, secret.trim()),
         _ => {

@@ -228,7 +228,7 @@ pub(super) fn kind(name: &str) -> Option<FlagKind> {
 pub(crate) fn parse(args: &[String]) -> Result<Options, Failure> {
     let normal = flags::normalise(args, &AgentFlags::command(), keys::flag)
         .map_err(|error| flags::explain::<AgentFlags>("agent", &error))?;
-    if let Some(extra) = normal.args.iter().skip_while(|arg| *arg != "--").nth(1) {
+    if let Some(extra) = normal.first_argument() {
         return Err(Failure::Usage(format!(
             "unexpected argument {extra:?}: flags start with a dash"
         )));

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::api::{ApiFlags, ServerFlags};
-use super::{CommandResult, Failure, Io, command, escape, flags, table};
+use super::{CommandResult, Failure, Io, command, escape, flags, ignored, table};
 use agent_client::{Client, Response, escape_path, query};
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -211,7 +211,7 @@ struct ServicesFlags {
 }
 
 async fn services(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: ServicesFlags = flags::parse("catalog services", args)?;
+    let flags: ServicesFlags = ignored::parse("catalog services", args, io)?;
     let client = flags.api.client(io)?;
     let (services, may_be_filtered) = find_services(&flags, &client).await?;
     if services.is_empty() {

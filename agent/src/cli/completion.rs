@@ -71,7 +71,7 @@ pub(super) fn command_path<'a>(
 }
 
 /// The sub-commands that a help text lists.
-fn commands(help: &str) -> Vec<String> {
+pub(super) fn commands(help: &str) -> Vec<String> {
     let listed = help
         .lines()
         .skip_while(|line| *line != "Commands:")

@@ -8,7 +8,7 @@ use serde_json::ser::PrettyFormatter;
 
 use super::api::{ApiFlags, ServerFlags};
 use super::document_file::DocumentFile;
-use super::{CommandResult, Failure, Io, command, escape, flags};
+use super::{CommandResult, Failure, Io, command, escape, flags, ignored};
 use agent_client::{Client, Response, escape_path, query};
 
 /// Begins the message about an entry that cannot be parsed.
@@ -132,7 +132,7 @@ struct WriteFlags {
 }
 
 async fn write(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: WriteFlags = flags::parse("config write", args)?;
+    let flags: WriteFlags = ignored::parse("config write", args, io)?;
     let [file] = &flags.files[..] else {
         let text =
             "Must provide exactly one positional argument to specify the config entry to write";
@@ -194,7 +194,7 @@ struct DeleteFlags {
 }
 
 async fn delete(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: DeleteFlags = flags::parse("config delete", args)?;
+    let flags: DeleteFlags = ignored::parse("config delete", args, io)?;
     let (kind, name) = match flags.filename.as_str() {
         "" => (flags.kind.clone(), flags.name.clone()),
         _ if !flags.kind.is_empty() || !flags.name.is_empty() => {

@@ -5,7 +5,7 @@ use clap::Parser;
 use serde::Deserialize;
 
 use super::api::{ApiFlags, ServerFlags};
-use super::{CommandResult, Failure, Io, flags};
+use super::{CommandResult, Failure, Io, ignored};
 use agent_client::{escape_path, query};
 
 /// Fires a user event to all nodes, or to those that match the filters.
@@ -33,7 +33,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("event", args)?;
+    let flags: Flags = ignored::parse("event", args, io)?;
     if flags.name.is_empty() {
         return Err(Failure::Usage("Event name must be specified".into()));
     }

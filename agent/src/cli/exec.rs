@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::api::{ApiFlags, IgnoredStale};
 use super::child_process::StopSignals;
-use super::{CommandResult, Failure, Io, escape, flags};
+use super::{CommandResult, Failure, Io, escape, flags, ignored};
 use crate::node::events::remote_exec::{ACK, EVENT, EXIT, JOB, OUTPUT, Spec};
 use agent_client::{Client, Error, KvPut, Response, escape_path, query};
 use agent_types::duration::GoDuration;
@@ -73,7 +73,7 @@ struct Job<'a> {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("exec", args)?;
+    let flags: Flags = ignored::parse("exec", args, io)?;
     let wrong = |text: &str| Err(Failure::Usage(text.to_owned()));
     if flags.service.is_empty() && !flags.tag.is_empty() {
         return wrong("Cannot provide tag filter without service filter.");

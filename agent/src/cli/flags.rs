@@ -25,6 +25,23 @@ pub(crate) struct Normal {
 }
 
 impl Normal {
+    /// The last value of a flag, which is named without dashes.
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+        let given = self.args.iter().take_while(|arg| *arg != "--");
+        given
+            .filter_map(|arg| {
+                arg.strip_prefix("--")?
+                    .strip_prefix(name)?
+                    .strip_prefix('=')
+            })
+            .last()
+    }
+
+    /// The first argument that is not a flag.
+    pub(crate) fn first_argument(&self) -> Option<&String> {
+        self.args.iter().skip_while(|arg| *arg != "--").nth(1)
+    }
+
     /// Whether a flag is given with a value that is not empty, or as a switch that is on.
     pub(crate) fn sets(&self, flag: &Arg) -> bool {
         let unset = if is_switch(flag) { "false" } else { "" };

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::api::ApiFlags;
 use super::omissions::Omissions;
 use super::status::Format;
-use super::{CommandResult, Failure, Io, escape, flags};
+use super::{CommandResult, Failure, Io, escape, flags, ignored};
 use agent_client::{Client, escape_path, query};
 use difference::Difference;
 
@@ -170,7 +170,7 @@ pub(super) async fn undo_entries(args: &[String], io: &mut Io<'_>) -> CommandRes
 }
 
 async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags<S> = flags::parse(&format!("{} history", S::TABLE), args)?;
+    let flags: Flags<S> = ignored::parse(&format!("{} history", S::TABLE), args, io)?;
     let target = flags.selection.target()?;
     let client: Client = flags
         .api

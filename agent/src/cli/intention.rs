@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::api::{ApiFlags, ServerFlags};
 use super::document_file::DocumentFile;
 use super::table::{self, row};
-use super::{CommandResult, Failure, Io, command, config, escape, flags};
+use super::{CommandResult, Failure, Io, command, config, escape, flags, ignored};
 use agent_client::{Client, Response, escape_path, query};
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -152,7 +152,7 @@ struct CreateFlags {
 }
 
 async fn create(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: CreateFlags = flags::parse("intention create", args)?;
+    let flags: CreateFlags = ignored::parse("intention create", args, io)?;
     if flags::on(flags.allow) && flags::on(flags.deny) {
         let text = "Only one of -allow or -deny may be specified.";
         return Err(Failure::Usage(text.into()));
@@ -333,7 +333,7 @@ async fn get(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 async fn delete(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: SelectFlags = flags::parse("intention delete", args)?;
+    let flags: SelectFlags = ignored::parse("intention delete", args, io)?;
     let path = flags.path()?;
     let client = flags.api.client(io)?;
     let deleted = client.delete_json(&path).await;

@@ -9,7 +9,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, escape, flags};
+use super::{CommandResult, Failure, Io, escape, flags, ignored};
 use agent_client::{Response, query};
 
 /// Manages the gossip encryption keys of a cluster. To rotate a key: -install the new one, -use it, -remove the old one.
@@ -54,7 +54,7 @@ struct Pool {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("keyring", args)?;
+    let flags: Flags = ignored::parse("keyring", args, io)?;
     let (list, primary) = (flags::on(flags.list), flags::on(flags.list_primary));
     let changes = [
         (

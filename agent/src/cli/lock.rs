@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::api::{ApiFlags, IgnoredStale};
 use super::child_process::{self, RunningCommand, StopSignals};
-use super::{CommandResult, Failure, Io, flags};
+use super::{CommandResult, Failure, Io, flags, ignored};
 use agent_client::{Client, Error, KvPair, KvPut, Response, escape_path};
 use agent_types::duration::GoDuration;
 
@@ -147,7 +147,7 @@ impl Guard {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("lock", args)?;
+    let flags: Flags = ignored::parse("lock", args, io)?;
     let (prefix, command) = match &flags.words[..] {
         [prefix, command @ ..] if !command.is_empty() => (prefix.trim_matches('/'), command),
         _ => {

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::api::{ApiFlags, IgnoredServerFlags};
 use super::connect::host_port;
-use super::{CommandResult, Failure, Io, command, flags};
+use super::{CommandResult, Failure, Io, command, ignored};
 use agent_client::{Response, escape_path};
 
 mod export;
@@ -74,7 +74,7 @@ struct RegisterFlags {
 }
 
 async fn register(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: RegisterFlags = flags::parse("services register", args)?;
+    let flags: RegisterFlags = ignored::parse("services register", args, io)?;
     let services = match (flags.name.as_str(), flags.file.is_empty()) {
         ("", true) => {
             let text = "Service registration requires at least one argument or flags.";
@@ -142,7 +142,7 @@ struct DeregisterFlags {
 }
 
 async fn deregister(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: DeregisterFlags = flags::parse("services deregister", args)?;
+    let flags: DeregisterFlags = ignored::parse("services deregister", args, io)?;
     let ids = match (flags.id.as_str(), flags.file.is_empty()) {
         ("", true) => {
             let text = "Service deregistration requires at least one argument or -id.";

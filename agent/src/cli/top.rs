@@ -9,7 +9,7 @@ use clap::{Parser, ValueEnum};
 use super::api::ApiFlags;
 use super::status::Format;
 use super::table::{self, row};
-use super::{CommandResult, Failure, Io, escape, flags};
+use super::{CommandResult, Failure, Io, escape, flags, ignored};
 use crate::rpc::{TrafficCounts, TrafficReport, TrafficRow};
 use agent_client::query;
 use agent_types::size;
@@ -56,7 +56,7 @@ enum Column {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("top", args)?;
+    let flags: Flags = ignored::parse("top", args, io)?;
     let client = flags.api.client(io)?;
     let datacenter = flags.datacenter.as_deref().map(|name| ("dc", Some(name)));
     let local = flags::on(flags.local).then_some(("local", None));

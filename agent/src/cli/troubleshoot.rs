@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::api::{ApiFlags, IgnoredServerFlags, ServerFlags, flag_or_variable};
 use super::table::{self, row};
-use super::{CommandResult, Failure, Io, command, escape, flags};
+use super::{CommandResult, Failure, Io, command, escape, flags, ignored};
 use agent_client::{Client, query};
 use agent_types::spiffe::ServiceId;
 use envoy::Envoy;
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 async fn upstreams(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: UpstreamsFlags = flags::parse("troubleshoot upstreams", args)?;
+    let flags: UpstreamsFlags = ignored::parse("troubleshoot upstreams", args, io)?;
     let envoy = Envoy::read(&flags.admin.endpoint(io)).await?;
     let mut explicit = vec![row(["Envoy ID", "Listens on", "Leads to"])];
     let mut transparent = vec![row(["IPs", "Leads to"])];

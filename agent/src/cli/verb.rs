@@ -6,7 +6,7 @@
 use clap::{Arg, Parser, ValueEnum};
 
 use super::flags::{self, FlagError};
-use super::{Failure, Io, command};
+use super::{Failure, Io, command, ignored};
 
 /// A sub-command of such a group. Flags are names without dashes, separated by spaces.
 pub(super) trait Verb: ValueEnum + Copy {
@@ -56,14 +56,9 @@ pub(super) fn parse<V: Verb, F: Parser>(
         .get_arguments()
         .filter(|arg| is_foreign(arg) && normal.sets(arg));
     for flag in ignored.filter_map(Arg::get_long) {
-        let text = format!(
-            "-{flag} has no effect on '{path}', only on: {}",
-            users(flag)
-        );
-        if has(verb.refuses(), flag.trim_start_matches("append-")) {
-            return Err(Failure::Usage(format!("{text}. Nothing was changed.")));
-        }
-        io.warn(format!("Warning: {text}"));
+        let why = format!(", only on: {}", users(flag));
+        let is_refused = has(verb.refuses(), flag.trim_start_matches("append-"));
+        ignored::report(&format!("-{flag}"), &path, &why, is_refused, io)?;
     }
     Ok((verb, parsed))
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::api::{ApiFlags, ServerFlags};
 use super::child_process::{self, RunningCommand, StopSignals};
-use super::{CommandResult, Failure, Io, flags};
+use super::{CommandResult, Failure, Io, ignored};
 use crate::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX, Target, Watched};
 use agent_client::Client;
 use agent_env::{Backoff, OsRandom};
@@ -59,7 +59,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("watch", &join_passingonly(args))?;
+    let flags: Flags = ignored::parse("watch", &join_passingonly(args), io)?;
     let watched = watched(&flags)?;
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
     if flags.command.is_empty() {
@@ -182,6 +182,7 @@ fn start(flags: &Flags, value: &Value, index: u64) -> Result<RunningCommand, Fai
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::flags;
 
     fn path(args: &[&str]) -> Result<String, String> {
         let args: Vec<_> = args.iter().map(|&a| a.to_owned()).collect();

@@ -43,7 +43,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "intention",
         Differs,
-        "`create -replace` prints what it has replaced; times are those of the API",
+        "`create -replace` prints what it has replaced; `create -deny -file` refuses a file that allows; times are those of the API",
     ),
     ("join", Same, ""),
     ("keygen", Same, ""),
@@ -80,7 +80,7 @@ const ROWS: &[(&str, Status, &str)] = &[
         Differs,
         "`raft`, `autopilot` and `usage`; `limit`, `usage state`, `raft verify`, `raft recover` and `raft set-aside` are ours; `area` and `utilization` are Enterprise features",
     ),
-    ("reload", Same, ""),
+    ("reload", Same, "also names the changes that need a restart"),
     ("rtt", Same, ""),
     ("services", Same, ""),
     (
@@ -160,7 +160,7 @@ pub(super) fn missing() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn table(page: &mut String) {
-    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. `consul` may be a link to `agent`. Of the proxies in `HTTP_PROXY` and `HTTPS_PROXY`, only those with `http://` are used.\n\n");
+    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. A command finishes its work when its output is closed. Command lines run in `/bin/sh`, whatever `SHELL` is. `consul` may be a link to `agent`. Of the proxies in `HTTP_PROXY` and `HTTPS_PROXY`, only those with `http://` are used.\n\n");
     page.push_str("| verb | status | note |\n| --- | --- | --- |\n");
     for (verb, status, note) in ROWS {
         let _ = writeln!(page, "| `{verb}` | {} | {note} |", label(*status));

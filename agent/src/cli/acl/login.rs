@@ -5,7 +5,7 @@ use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
-use super::super::{CommandResult, Failure, Io, flags};
+use super::super::{CommandResult, Failure, Io, ignored};
 use super::{Call, oidc_login, text};
 
 /// Exchanges a bearer token for an ACL token, using an auth method. With -type=oidc, the login
@@ -38,7 +38,7 @@ struct LoginFlags {
 
 /// Runs the command.
 pub(in crate::cli) async fn login(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: LoginFlags = flags::parse("login", args)?;
+    let flags: LoginFlags = ignored::parse("login", args, io)?;
     let is_oidc = flags.kind == "oidc";
     for (value, flag) in [
         (&flags.method, "-method"),
@@ -128,7 +128,7 @@ struct LogoutFlags {
 
 /// Runs the command.
 pub(in crate::cli) async fn logout(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: LogoutFlags = flags::parse("logout", args)?;
+    let flags: LogoutFlags = ignored::parse("logout", args, io)?;
     let call = Call::new(&flags.api, &flags.server, io)?;
     let failed = "Error destroying token";
     call.send(Method::POST, "/v1/acl/logout", None, failed)

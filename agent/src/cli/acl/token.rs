@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
 use super::super::verb::{self, Verb};
-use super::super::{CommandResult, Failure, Io, flags};
+use super::super::{CommandResult, Failure, Io, flags, ignored};
 use super::id::Kind;
 use super::{Call, FormatFlags, GrantFlags, Lines, append, content, datacenters, text};
 use agent_client::escape_path;
@@ -389,7 +389,7 @@ struct BootstrapFlags {
 }
 
 pub(super) async fn bootstrap(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: BootstrapFlags = flags::parse("acl bootstrap", args)?;
+    let flags: BootstrapFlags = ignored::parse("acl bootstrap", args, io)?;
     flags.format.check()?;
     let secret = match flags.file.as_deref() {
         None => String::new(),

@@ -6,7 +6,7 @@ use serde_json::Value;
 use serde_json::ser::PrettyFormatter;
 
 use crate::cli::api::{ApiFlags, ServerFlags};
-use crate::cli::{CommandResult, Failure, Io, command, flags};
+use crate::cli::{CommandResult, Failure, Io, command, flags, ignored};
 use agent_client::{Response, query};
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -78,7 +78,7 @@ struct SetFlags {
 }
 
 async fn set_config(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: SetFlags = flags::parse("connect ca set-config", args)?;
+    let flags: SetFlags = ignored::parse("connect ca set-config", args, io)?;
     if flags.config_file.is_empty() {
         let text = "The -config-file flag is required";
         return Err(Failure::Message(text.into()));

@@ -4,7 +4,7 @@ use clap::Parser;
 
 use super::one_key;
 use crate::cli::api::{ApiFlags, ServerFlags};
-use crate::cli::{CommandResult, Failure, Io, flags};
+use crate::cli::{CommandResult, Failure, Io, ignored};
 use agent_client::{escape_path, query};
 
 /// Deletes a key, or with -recurse all keys with a prefix.
@@ -29,7 +29,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("kv delete", args)?;
+    let flags: Flags = ignored::parse("kv delete", args, io)?;
     let key = one_key(&flags.key)?;
     let recurse = flags.recurse == Some(true);
     let cas = flags.cas == Some(true);
@@ -47,9 +47,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     if !cas && flags.modify_index != 0 {
         return usage("Cannot specify -modify-index without -cas!");
     }
-    if flags.server.stale() {
-        return Err(Failure::Usage("-stale cannot be used for a write".into()));
-    }
+
     let client = flags.api.client(io)?;
     let index = flags.modify_index.to_string();
     let mut params = flags.server.params();

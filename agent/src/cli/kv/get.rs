@@ -7,7 +7,7 @@ use clap::Parser;
 use super::one_key;
 use crate::cli::api::{ApiFlags, ServerFlags};
 use crate::cli::omissions::Omissions;
-use crate::cli::{CommandResult, Failure, Io, escape, flags};
+use crate::cli::{CommandResult, Failure, Io, escape, flags, ignored};
 use agent_client::{KvPair, escape_path, query};
 
 /// Prints the value of a key, or with -recurse or -keys all keys with a prefix.
@@ -38,7 +38,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("kv get", args)?;
+    let flags: Flags = ignored::parse("kv get", args, io)?;
     let key = one_key(&flags.key)?;
     let on = |flag: Option<bool>| flag == Some(true);
     if key.is_empty() && !on(flags.recurse) && !on(flags.keys) {
@@ -56,6 +56,9 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         )
     };
     if on(flags.keys) && !(on(flags.recurse) && on(flags.detailed)) {
+        if on(flags.detailed) {
+            io.warn("Warning: -detailed has no effect on 'kv get' with -keys: add -recurse");
+        }
         let separator = if on(flags.recurse) {
             ""
         } else {

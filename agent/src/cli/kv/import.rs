@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use crate::cli::api::{ApiFlags, ServerFlags};
 use crate::cli::omissions::Omissions;
-use crate::cli::{CommandResult, Failure, Io, escape, flags};
+use crate::cli::{CommandResult, Failure, Io, escape, ignored};
 use agent_client::KvPut;
 use agent_env::text_file;
 use agent_types::go_base64;
@@ -42,7 +42,7 @@ struct Entry {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("kv import", args)?;
+    let flags: Flags = ignored::parse("kv import", args, io)?;
     let data = match &flags.data[..] {
         [data] => data.as_str(),
         [] => return Err(Failure::Usage("Error! Missing DATA argument".into())),

@@ -4,7 +4,7 @@ use clap::Parser;
 
 use super::strip_slash;
 use crate::cli::api::{ApiFlags, ServerFlags};
-use crate::cli::{CommandResult, Failure, Io, flags};
+use crate::cli::{CommandResult, Failure, Io, ignored};
 use agent_client::KvPut;
 use agent_types::go_base64;
 
@@ -42,7 +42,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("kv put", args)?;
+    let flags: Flags = ignored::parse("kv put", args, io)?;
     let (key, value) = match &flags.key_and_value[..] {
         [] => return Err(Failure::Usage("Error! Missing KEY argument".into())),
         [key] => (strip_slash(key), Vec::new()),
@@ -56,9 +56,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         return Err(Failure::Usage("Error! Missing KEY argument".into()));
     }
     let put = conditions(&flags)?;
-    if flags.server.stale() {
-        return Err(Failure::Usage("-stale cannot be used for a write".into()));
-    }
+
     let client = flags.api.client(io)?;
     let written = client.kv_put(key, value, &put).await;
     let acquire = put.acquire.is_some();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::cli::api::{ApiFlags, IgnoredStale, ServerFlags};
-use crate::cli::{CommandResult, Failure, Io, escape, flags};
+use crate::cli::{CommandResult, Failure, Io, escape, flags, ignored};
 use agent_client::query;
 use agent_types::duration;
 
@@ -149,7 +149,7 @@ impl SetFlags {
 
 /// Runs `set-config`.
 pub(super) async fn set(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: SetFlags = flags::parse("operator autopilot set-config", args)?;
+    let flags: SetFlags = ignored::parse("operator autopilot set-config", args, io)?;
     let client = flags.api.client(io)?;
     let client = client.in_datacenter(flags.datacenter.as_deref());
     let mut settings: Configuration = client

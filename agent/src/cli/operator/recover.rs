@@ -8,7 +8,7 @@ use clap::Parser;
 use super::server_directory;
 use crate::cli::api::ApiFlags;
 use crate::cli::status::{self, Diagnosis};
-use crate::cli::{CommandResult, Failure, Io, escape, flags};
+use crate::cli::{CommandResult, Failure, Io, escape, flags, ignored};
 use agent_env::Env;
 use agent_types::diagnosis::{self, Kind, Survivor};
 
@@ -29,7 +29,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("operator raft recover", args)?;
+    let flags: Flags = ignored::parse("operator raft recover", args, io)?;
     let client = flags.api.client(io)?;
     let (diagnosis, _) = status::fetch(&client, None).await?;
     let survivor = chosen(&diagnosis)?;

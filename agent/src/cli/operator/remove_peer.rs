@@ -3,7 +3,7 @@
 use clap::Parser;
 
 use crate::cli::api::{ApiFlags, IgnoredStale};
-use crate::cli::{CommandResult, Failure, Io, flags};
+use crate::cli::{CommandResult, Failure, Io, ignored};
 
 /// Removes a Raft peer that failed permanently and was not removed by autopilot.
 #[derive(Parser)]
@@ -31,7 +31,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         _stale,
         address,
         id,
-    } = flags::parse("operator raft remove-peer", args)?;
+    } = ignored::parse("operator raft remove-peer", args, io)?;
     let failed = "Error removing peer";
     let (kind, name) = match (address.as_str(), id.as_str()) {
         ("", "") => {

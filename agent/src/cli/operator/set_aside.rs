@@ -10,7 +10,7 @@ use super::server_directory::{self, ServerDirectory};
 use crate::cli::api::ApiFlags;
 use crate::cli::leave::check_node;
 use crate::cli::status::{self, Diagnosis};
-use crate::cli::{CommandResult, Failure, Io, flags};
+use crate::cli::{CommandResult, Failure, Io, flags, ignored};
 use crate::daemon::lock_data_dir;
 use crate::data_dir;
 use agent_client::Client;
@@ -42,7 +42,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("operator raft set-aside", args)?;
+    let flags: Flags = ignored::parse("operator raft set-aside", args, io)?;
     let (directory, wait) = match (&flags.node, &flags.data_dir) {
         (Some(node), _) => {
             let client = flags.api.client(io)?;

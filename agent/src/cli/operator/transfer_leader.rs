@@ -3,7 +3,7 @@
 use clap::Parser;
 
 use crate::cli::api::{ApiFlags, IgnoredStale};
-use crate::cli::{CommandResult, Failure, Io, escape, flags};
+use crate::cli::{CommandResult, Failure, Io, escape, ignored};
 use agent_client::RaftConfiguration;
 
 /// Transfers Raft leadership to the server with -id, or else to the most up-to-date follower.
@@ -23,7 +23,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("operator raft transfer-leader", args)?;
+    let flags: Flags = ignored::parse("operator raft transfer-leader", args, io)?;
     let client = flags.api.client(io)?;
     let client = client.in_datacenter(flags.datacenter.as_deref());
     let id = flags.id.as_deref().filter(|id| !id.is_empty());

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::location::Location;
 use super::{LEFT_OUT, S3_HELP, S3Flags, decode, one_file};
-use crate::cli::{CommandResult, Failure, Io, escape, flags, table};
+use crate::cli::{CommandResult, Failure, Io, escape, ignored, table};
 use crate::consul_snapshot;
 use agent_client::archive::About;
 use agent_consul_snapshot::{LeftOutItem, unwrap_own};
@@ -73,7 +73,7 @@ struct Contents {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("snapshot inspect", args)?;
+    let flags: Flags = ignored::parse("snapshot inspect", args, io)?;
     let file = one_file(&flags.file)?;
     let opening = "Error opening snapshot file";
     let location = Location::new(file, &flags.s3, false, io).map_err(Failure::because(opening))?;
@@ -280,7 +280,7 @@ mod tests {
     fn a_snapshot_of_consul_is_printed_as_consul_does_it() {
         let file = include_bytes!("../../../../tests/consul-snapshots/without-acls.snap");
         let args = ["-kvdetails".to_owned()];
-        let flags: Flags = flags::parse("snapshot inspect", &args).expect("flags");
+        let flags: Flags = crate::cli::flags::parse("snapshot inspect", &args).expect("flags");
         let contents = of_consul(&Bytes::from_static(file), &flags).expect("readable");
         let text = pretty(&contents);
         let rest = text.strip_prefix(PRINTED_BY_CONSUL).expect(&text);

@@ -9,7 +9,7 @@ use super::location::Location;
 use super::report::{self, Report};
 use super::{LEFT_OUT, S3_HELP, S3Flags, decode, one_file, retry, sha256};
 use crate::cli::api::{ApiFlags, ServerFlags};
-use crate::cli::{CommandResult, Failure, Io, escape, flags};
+use crate::cli::{CommandResult, Failure, Io, escape, flags, ignored};
 use crate::consul_snapshot::RestoreReport;
 use agent_client::query;
 use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
@@ -48,7 +48,7 @@ struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("snapshot restore", args)?;
+    let flags: Flags = ignored::parse("snapshot restore", args, io)?;
     let result = restore(&flags, io).await;
     report::write_failure(flags.report.as_deref(), &result);
     result

@@ -1,4 +1,4 @@
-//! Sub-commands that share their flags.
+//! Each flag of each command has an effect or a warning.
 
 use std::collections::BTreeSet;
 
@@ -154,4 +154,165 @@ fn a_narrower_service_identity_replaces_the_wider_one() {
             assert_eq!(ran.err.contains("stays valid in: dc1, dc2"), warns);
         }
     }
+}
+
+/// The other commands: flags that each needs, its arguments, and the agent's answer to every request.
+#[rustfmt::skip]
+const COMMANDS: &[(&str, &str, &str, &str)] = &[
+    ("acl bootstrap", "", "", OBJECT),
+    ("acl set-agent-token", "", "agent t", ""),
+    ("catalog datacenters", "", "", "[]"),
+    ("catalog nodes", "", "", r#"[{"Node":"n","Address":"a"}]"#),
+    ("catalog services", "", "", r#"{"s":["t"]}"#),
+    ("catalog services", "-node=n", "", r#"{"Services":{"s":{"Service":"s","Tags":["t"]}}}"#),
+    ("config delete", "-kind=k -name=n", "", "true"),
+    ("config history", "-purge", "", ""),
+    ("config list", "-kind=k", "", "[]"),
+    ("config read", "-kind=k -name=n", "", "{}"),
+    ("config write", "", "-", "true"),
+    ("connect ca get-config", "", "", "{}"),
+    ("connect ca rotate", "", "", r#"{"Config":{"RootCert":"r"}}"#),
+    ("connect expose", "-service=s -ingress-gateway=g -port=1", "", "{}"),
+    ("event", "-name=n", "", OBJECT),
+    ("force-leave", "", "n", ""),
+    ("intention check", "", "a b", ""),
+    ("intention create", "-deny", "a b", "{}"),
+    ("intention create", "-file", "-", "{}"),
+    ("intention delete", "", "a b", "true"),
+    ("intention get", "", "a b", "{}"),
+    ("intention list", "", "", "[]"),
+    ("intention match", "-source", "a", "{}"),
+    ("join", "", "a", ""),
+    ("keyring", "-list", "", "[]"),
+    ("kv delete", "", "k", "true"),
+    ("kv export", "", "", "[]"),
+    ("kv get", "", "k", r#"[{"Key":"k","Value":"dg==","Flags":0,"LockIndex":0,"CreateIndex":1,"ModifyIndex":1}]"#),
+    ("kv get", "-keys", "k", "[]"),
+    ("kv history", "-purge", "k", ""),
+    ("kv import", "", r#"[{"key":"k"}]"#, "true"),
+    ("kv put", "", "k dg==", "true"),
+    ("leave", "", "", ""),
+    ("logout", "", "", "{}"),
+    ("maint", "-enable", "", ""),
+    ("members", "", "", MEMBERS),
+    ("monitor", "", "", ""),
+    ("operator autopilot get-config", "", "", AUTOPILOT),
+    ("operator autopilot set-config", "-cleanup-dead-servers=false", "", AUTOPILOT),
+    ("operator autopilot state", "", "", "{}"),
+    ("operator limit", "", "", "{}"),
+    ("operator raft list-peers", "", "", ""),
+    ("operator raft remove-peer", "-id=i", "", ""),
+    ("operator raft transfer-leader", "", "", ""),
+    ("operator raft verify", "", "", ""),
+    ("operator usage instances", "", "", r#"{"Usage":{}}"#),
+    ("rtt", "", "a.d b.d", "[]"),
+    ("services deregister", "-id=i", "", ""),
+    ("services export", "-name=n -consumer-peers=p", "", "{}"),
+    ("services exported-services", "", "", "[]"),
+    ("services register", "-name=n", "", ""),
+    ("services register", "", "/none", ""),
+    ("status", "", "", r#"{"Problems":[]}"#),
+    ("top", "-format=json -once", "", ""),
+    ("version", "", "", ""),
+    ("watch", "-type=nodes", "", "[]"),
+];
+
+/// Commands and groups whose flags act on files, processes or a dialogue with the agent, which their own tests show.
+const NOT_SCRIPTED: &str = "agent,clone,config undo,connect ca set-config,connect envoy,connect proxy-status,\
+    connect redirect-traffic,debug,exec,kv undo,lock,login,migrate,operator raft recover,operator raft set-aside,\
+    operator usage state,snapshot,takeover,tls,troubleshoot,validate";
+
+#[test]
+fn every_command_with_flags_is_in_a_table() {
+    let of_all_commands = flags_of("info");
+    let mut commands: Vec<String> = verbs().map(str::to_owned).collect();
+    while let Some(command) = commands.pop() {
+        let mut known = NOT_SCRIPTED
+            .split(',')
+            .chain(GROUPS.map(|row| row.0))
+            .chain(COMMANDS.iter().map(|row| row.0));
+        if !known.any(|one| one == command) {
+            assert!(flags_of(&command).is_subset(&of_all_commands), "{command}");
+            let help = completion::help(&command.split(' ').collect::<Vec<_>>());
+            commands.extend(
+                completion::commands(&help)
+                    .iter()
+                    .map(|verb| format!("{command} {verb}")),
+            );
+        }
+    }
+}
+
+#[test]
+fn every_flag_of_the_other_commands_has_an_effect_or_is_named() {
+    let of_all_commands = flags_of("info");
+    for &(command, needed, arguments, answer) in COMMANDS {
+        let run = |flag: &str| {
+            run_with(
+                &format!("{command} {needed} {flag} {arguments}"),
+                r#"{"Kind":"mesh"}"#,
+                &[],
+                &[(200, answer); 2],
+            )
+        };
+        let plain = run("");
+        let mut flags = flags_of(command);
+        // Some commands have these without listing them.
+        flags.extend([
+            ("-datacenter".to_owned(), true),
+            ("-stale".to_owned(), false),
+        ]);
+        for (flag, has_value) in flags.difference(&of_all_commands) {
+            let value = match flag.as_str() {
+                _ if !has_value => "",
+                "-accessor-id" => "=a1b2c3d4-0000-4000-8000-000000000001",
+                "-address" => "=127.0.0.2",
+                "-format" => "=json",
+                "-last-contact-threshold" | "-server-stabilization-time" => "=2s",
+                "-sort" => "=bytes",
+                _ => "=2",
+            };
+            let given = format!("{flag}{value}");
+            if needed.split(' ').any(|one| one == given) {
+                continue;
+            }
+            let with_flag = run(&given);
+            assert_ne!(with_flag, plain, "{command} {given}");
+            assert!(!with_flag.err.contains("invalid value"), "{with_flag:?}");
+            if with_flag.err.starts_with("Warning: ") {
+                assert_eq!(
+                    (with_flag.code, &with_flag.out),
+                    (plain.code, &plain.out),
+                    "{command} {given}"
+                );
+            } else if flag == "-stale" {
+                assert!(
+                    with_flag
+                        .sent
+                        .first()
+                        .is_none_or(|line| line.starts_with("GET")),
+                    "{command}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn commands_without_a_script_name_their_ignored_flags() {
+    for line in [
+        "connect ca set-config -stale",
+        "connect envoy -envoy-version=1",
+        "exec -stale",
+        "lock -timeout=1s -try=1s",
+        "login -stale",
+        "operator raft recover -dry-run -data-dir=/none",
+        "operator raft set-aside -force",
+        "snapshot inspect -kvdepth=1",
+        "snapshot restore -stale",
+        "troubleshoot upstreams -stale surplus",
+    ] {
+        assert!(bad(line, &[]).starts_with("Warning: -"), "{line}");
+    }
+    assert!(bad("kv history -purge -n=1 k", &[]).contains("Nothing was changed"));
 }

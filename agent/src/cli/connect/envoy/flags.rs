@@ -4,8 +4,8 @@ use clap::Parser;
 
 use super::gateway::{GatewayAddress, GatewayKind, NamedAddress};
 use crate::cli::api::{ApiFlags, flag_or_variable};
-use crate::cli::flags::{self, on};
-use crate::cli::{Failure, Io};
+use crate::cli::flags::on;
+use crate::cli::{Failure, Io, ignored};
 
 pub(super) const NO_PROXY: &str =
     "No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required";
@@ -70,8 +70,8 @@ pub(super) struct Flags {
     #[arg(long)]
     envoy_binary: Option<String>,
     /// Deprecated, and without effect
-    #[arg(long, hide = true)]
-    envoy_version: Option<String>,
+    #[arg(long = "envoy-version", hide = true)]
+    _envoy_version: Option<String>,
     /// Start a version of Envoy that is not supported
     #[arg(long)]
     pub(super) ignore_envoy_compatibility: Option<bool>,
@@ -121,7 +121,7 @@ pub(super) struct Flags {
 impl Flags {
     /// Parses and checks the flags, with their defaults from the environment.
     pub(super) fn read(args: &[String], io: &mut Io<'_>) -> Result<Self, Failure> {
-        let mut flags: Self = flags::parse("connect envoy", args)?;
+        let mut flags: Self = ignored::parse("connect envoy", args, io)?;
         flags.apply_defaults(io);
         if let Some(conflict) = flags.conflict() {
             return Err(Failure::Usage(conflict.to_owned()));
@@ -246,19 +246,10 @@ impl Flags {
     }
 
     fn warnings(&self) -> impl Iterator<Item = &'static str> + use<> {
-        let has_addresses = self.wan_address.is_some() || !self.bind_address.is_empty();
         let rules = [
-            (
-                self.envoy_version.is_some(),
-                "-envoy-version has no effect: select the binary with -envoy-binary.",
-            ),
             (
                 self.admin_access_log_path.is_some(),
                 "-admin-access-log-path is deprecated: set AccessLogs in proxy-defaults, which takes precedence.",
-            ),
-            (
-                has_addresses && !on(self.register),
-                "-wan-address and -bind-address have no effect without -register.",
             ),
             (
                 on(self.bootstrap) && !self.envoy_args.is_empty(),
