@@ -22,12 +22,12 @@ pub use entry::{KvEntry, KvMeta};
 use ordered::OrderedEntries;
 
 /// The keys that were deleted at one log index.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Tombstone {
     /// Proposer's time in milliseconds since the Unix epoch.
     pub(super) unix_ms: u64,
     /// The deleted keys.
-    pub(super) keys: Arc<[Arc<str>]>,
+    pub(super) keys: Arc<Vec<Arc<str>>>,
 }
 
 /// The KV table with the tombstones of deleted keys.
@@ -380,16 +380,16 @@ impl KvTable {
             return;
         }
         self.index = change.index;
-        // One command can delete several times: deregistering a node may end several sessions.
-        let earlier = self.tombstones.remove(&change.index);
-        let keys = earlier
-            .iter()
-            .flat_map(|tombstone| tombstone.keys.iter().cloned())
-            .chain(keys)
-            .collect();
-        let unix_ms = change.unix_ms;
-        self.tombstones
-            .insert(change.index, Tombstone { unix_ms, keys });
+        // One command can delete many times, as an undo does. Its earlier keys must not be copied each time.
+        let tombstone = self.tombstones.entry(change.index).or_default();
+        tombstone.unix_ms = change.unix_ms;
+        let all = Arc::make_mut(&mut tombstone.keys);
+        if all.is_empty() {
+            keys.shrink_to_fit();
+            *all = keys;
+        } else {
+            all.append(&mut keys);
+        }
     }
 
     fn hold(&mut self, key: &str, before: Option<Uuid>, after: Option<Uuid>) {

@@ -292,3 +292,20 @@ fn results_have_a_size_limit() {
     let check = || read("big", KvRead::CheckSession(String::new()));
     assert_eq!(f.fails(vec![check(), check()]).len(), 1);
 }
+
+#[test]
+fn the_deletes_of_one_command_extend_one_tombstone_in_place() {
+    let mut f = Fixture::new();
+    let ops = ["a", "b", "c"].map(|key| {
+        f.set(key, "1");
+        TxnOp::Kv(KvCommand {
+            key: key.into(),
+            op: KvOp::Delete,
+        })
+    });
+    f.apply(Command::Txn(ops.into()));
+    let keys = &f.store.tables.kv.tombstones[&f.store.last_index()].keys;
+    assert_eq!(keys.concat(), "abc");
+    // A list that is rebuilt for each key has no spare room.
+    assert!(keys.capacity() > keys.len());
+}
