@@ -243,9 +243,13 @@ fn check(
     let position = Position::of(&about, &store);
     let is_missing =
         |token: &AclToken| store.acl().is_in_use() && store.acl().token_of(&token.secret).is_none();
-    if let Some(token) = initial_token.filter(is_missing) {
+    let missing_token = initial_token.filter(is_missing);
+    let is_changed = store.reap_if_tombstone_is_large() || missing_token.is_some();
+    if let Some(token) = missing_token {
         // The leader would create it, but requests that follow the restore would fail until then.
         consul_snapshot::add_token(&mut store, token);
+    }
+    if is_changed {
         state = store.encode().into();
     }
     Ok(Checked {

@@ -17,7 +17,7 @@ use super::coordinates::Coordinates;
 use super::kv::{KvMeta, KvTable};
 use super::session::{Session, Sessions};
 use super::watch::ChangedTopics;
-use super::{Autopilot, Change, Tables, snapshot};
+use super::{Autopilot, Change, Store, Tables, snapshot};
 
 /// Size of a part in bytes.
 pub const RESTORE_PART_BYTES: usize = 1 << 20;
@@ -88,6 +88,22 @@ impl Staging {
         let (id, unix_ms) = (first.id, first.unix_ms);
         let parts = parts.into_iter().map(|part| part.bytes).collect();
         Some(Self { id, unix_ms, parts })
+    }
+}
+
+impl Store {
+    /// Removes all tombstones of a snapshot if one is larger than a part, and returns whether it did. A restore keeps no
+    /// tombstone, and would refuse a huge one.
+    pub fn reap_if_tombstone_is_large(&mut self) -> bool {
+        let kv = &mut self.tables.kv;
+        let is_large = kv
+            .tombstones
+            .values()
+            .any(|one| one.keys.iter().map(|key| key.len()).sum::<usize>() > RESTORE_PART_BYTES);
+        if is_large {
+            kv.reap(u64::MAX);
+        }
+        is_large
     }
 }
 
@@ -232,7 +248,7 @@ fn read(staging: &Staging, parts: u32, crc32c: u32) -> Result<Tables, String> {
 }
 
 fn decode(parts: &Vector<Bytes>) -> Result<Tables, DecodeError> {
-    let mut decoder = snapshot::Decoder::default();
+    let mut decoder = snapshot::Decoder::for_restore();
     for part in parts {
         decoder.push(part)?;
     }

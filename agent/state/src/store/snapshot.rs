@@ -83,8 +83,13 @@ struct TableState {
 /// Size in bytes at which a piece ends.
 const PIECE_BYTES: usize = 256 * 1024;
 
-/// Largest row in bytes. The decoder does not buffer more.
-const ROW_BYTES_MAX: usize = 64 << 20;
+/// Largest piece in bytes, well below the limits of a snapshot file's section and of an RPC frame. A row can be larger: a
+/// tombstone has all keys that one command deleted, and a node all its services and checks.
+const PIECE_BYTES_MAX: usize = 16 << 20;
+
+/// Most bytes of an incomplete row that a restore buffers. All servers must refuse the same restores, so this number
+/// belongs to the meaning of the command.
+const RESTORED_ROW_BYTES_MAX: usize = 64 << 20;
 
 /// Serialises all tables in pieces, so that the whole snapshot is never in memory. Stops at the first error of `emit`.
 pub(super) fn encode<E>(
@@ -323,15 +328,23 @@ impl<E, F: FnMut(Vec<u8>) -> Result<(), E>> SnapshotWriter<F> {
         if self.piece.is_empty() {
             return Ok(());
         }
-        (self.emit)(std::mem::take(&mut self.piece))
+        let piece = std::mem::take(&mut self.piece);
+        if piece.len() <= PIECE_BYTES_MAX {
+            return (self.emit)(piece);
+        }
+        piece
+            .chunks(PIECE_BYTES_MAX)
+            .try_for_each(|part| (self.emit)(part.to_vec()))
     }
 }
 
 /// Deserialises what [`encode`] wrote, from pieces of any length.
 #[derive(Default)]
 pub(super) struct Decoder {
-    /// Bytes that are not decoded yet: an incomplete row.
+    /// Bytes that are not decoded yet. They begin with a row that was incomplete.
     rest: Vec<u8>,
+    /// The limit of `rest`, if any.
+    rest_bytes_max: Option<usize>,
     version: bool,
     /// Tag and remaining bytes of the current section.
     section: Option<(u8, u64)>,
@@ -373,8 +386,28 @@ struct Rows {
 }
 
 impl Decoder {
+    /// The decoder of [`super::RestoreCommand::Commit`].
+    pub(super) fn for_restore() -> Self {
+        Self {
+            rest_bytes_max: Some(RESTORED_ROW_BYTES_MAX),
+            ..Self::default()
+        }
+    }
+
     /// Adds the next bytes.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+        let (len, len_max) = (
+            self.rest.len() + bytes.len(),
+            self.rest_bytes_max.unwrap_or(usize::MAX),
+        );
+        // Wait for the end of the section, instead of decoding a long row again with each piece.
+        if !self.rest.is_empty()
+            && len <= len_max
+            && self.section.is_some_and(|(_, left)| left > len as u64)
+        {
+            self.rest.extend_from_slice(bytes);
+            return Ok(());
+        }
         let mut given = std::mem::take(&mut self.rest);
         // Mostly nothing is left of the bytes before.
         let mut rest = if given.is_empty() {
@@ -384,8 +417,9 @@ impl Decoder {
             &given
         };
         while self.step(&mut rest)? {}
-        if rest.len() > ROW_BYTES_MAX {
-            return Err(CUT);
+        if rest.len() > len_max {
+            let what = "a row, such as a node with its services and checks, is larger than 64 MiB";
+            return Err(DecodeError::Inconsistent { what });
         }
         self.rest = rest.to_vec();
         Ok(())
@@ -693,5 +727,36 @@ mod tests {
             let decoded = decode(bytes, 16);
             decoded.map_or_else(|error| error.to_string(), |_| "ok".to_owned())
         });
+    }
+
+    #[test]
+    fn the_tombstone_of_a_huge_delete_is_saved_and_loaded_but_not_restored() {
+        let mut store = crate::Store::default();
+        let key: Arc<str> = "k".repeat(1 << 20).into();
+        let keys = Arc::new(vec![key; 81]);
+        store
+            .tables
+            .kv
+            .tombstones
+            .insert(1, Tombstone { unix_ms: 0, keys });
+        let mut decoder = Decoder::default();
+        store
+            .encode_pieces(|piece| {
+                assert!(piece.len() <= PIECE_BYTES_MAX);
+                decoder.push(&piece)
+            })
+            .unwrap();
+        let loaded = decoder.finish(KvTable::default()).unwrap();
+        assert!(loaded.kv.tombstones == store.tables.kv.tombstones);
+        drop(loaded);
+        // Servers of 0.4.0 refuse such a row.
+        for is_refused in [true, false] {
+            let mut decoder = Decoder::for_restore();
+            assert_eq!(
+                store.encode_pieces(|piece| decoder.push(&piece)).is_err(),
+                is_refused
+            );
+            assert_eq!(store.reap_if_tombstone_is_large(), is_refused);
+        }
     }
 }
