@@ -179,13 +179,13 @@ impl Server {
         Ok(Some(Outcome::Bool(matches!(outcome, Outcome::Txn(_)))))
     }
 
-    /// Adds the writer to a command, if the history is on.
+    /// Gives a command the leader's time, and its writer if the history is on.
     fn attribute(&self, caller: &Caller, command: Bytes) -> Result<Bytes, Error> {
         let store = self.shared.load();
-        if store.revision_settings().is_none() {
-            return Ok(command);
-        }
-        let writer = self.holder(&store, caller)?.map(|holder| holder.accessor());
+        let writer = match store.revision_settings() {
+            Some(_) => self.holder(&store, caller)?.map(|holder| holder.accessor()),
+            None => None,
+        };
         Ok(Stamped::attribute(command, writer, self.clock.unix_ms()))
     }
 

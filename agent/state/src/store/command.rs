@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use strum::EnumDiscriminants;
 use uuid::Uuid;
 
 use super::acl::AclCommand;
@@ -27,30 +28,13 @@ use crate::encoding;
 /// Raised only when existing bytes change their meaning. A new [`Command`] variant at the end does not need it.
 pub(super) const VERSION: u8 = 1;
 
-/// The position of [`Command::Kv`] among the commands.
-const KV: u32 = 1;
-
-/// The position of [`KvOp::Unlock`]. It and all operations before it begin with a value.
-const LAST_WITH_VALUE: u32 = 3;
-
-/// The position of [`Command::CheckedEntry`] among the commands.
-const CHECKED_ENTRY: u32 = 16;
-
-/// Position of [`Command::Revisions`].
-const REVISIONS: u32 = 22;
-
-/// The position of [`Command::Attributed`], and those of the commands that it is put around: `Kv`, `Txn`,
-/// `CheckedEntry` and `Revisions`.
-const ATTRIBUTED: u32 = 23;
-const ATTRIBUTABLE: [u32; 4] = [KV, 10, CHECKED_ENTRY, REVISIONS];
-
-/// Largest difference in milliseconds between the clocks of proposer and leader that the history accepts.
+/// Largest difference in milliseconds between the clocks of proposer and leader that the leader leaves as it is.
 const CLOCK_SKEW_MS_MAX: u64 = 1000;
 
 /// A command with its timestamp, as stored in the Raft log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Stamped {
-    /// Proposer's time in milliseconds since the Unix epoch.
+    /// Milliseconds since the Unix epoch, by the proposer's clock unless the leader has corrected it.
     pub unix_ms: u64,
     /// The command.
     pub command: Command,
@@ -72,30 +56,34 @@ impl Stamped {
 
     /// Whether the bytes begin like a [`Command::Acl`]. Decodes nothing else.
     pub fn is_acl(bytes: &[u8]) -> bool {
-        const VARIANT: u32 = 19;
-        matches!(split_head(bytes), Some((_, VARIANT, _)))
+        matches!(split_head(bytes), Some((_, CommandKind::Acl, _)))
     }
 
     /// Whether the bytes begin like a [`Command::Kv`]. Decodes nothing else.
     pub fn is_kv(bytes: &[u8]) -> bool {
-        matches!(split_head(bytes), Some((_, KV, _)))
+        matches!(split_head(bytes), Some((_, CommandKind::Kv, _)))
     }
 
-    /// Gives an encoded change of keys or config entries its writer and the leader's time, for the history.
+    /// Gives an encoded command the leader's time, and a change of keys or config entries its writer, for the history.
+    ///
+    /// The state compares the times of commands, so one agent with a wrong clock could otherwise end a restore.
     pub fn attribute(bytes: Bytes, writer: Option<Uuid>, unix_ms: u64) -> Bytes {
-        match split_head(&bytes) {
-            Some((sent_ms, position, rest))
-                if ATTRIBUTABLE.contains(&position)
-                    && (writer.is_some() || sent_ms.abs_diff(unix_ms) > CLOCK_SKEW_MS_MAX) =>
-            {
-                let mut attributed = Vec::with_capacity(32 + rest.len());
-                let head = (VERSION, unix_ms, ATTRIBUTED, writer, position);
-                encoding::append(&head, &mut attributed);
-                attributed.extend_from_slice(rest);
-                attributed.into()
-            }
-            _ => bytes,
+        use CommandKind::{Attributed, CheckedEntry, Kv, Revisions, Txn};
+        let Some((sent_ms, kind, rest)) = split_head(&bytes) else {
+            return bytes;
+        };
+        let writer = writer.filter(|_| matches!(kind, Kv | Txn | CheckedEntry | Revisions));
+        if writer.is_none() && sent_ms.abs_diff(unix_ms) <= CLOCK_SKEW_MS_MAX {
+            return bytes;
         }
+        let mut attributed = Vec::with_capacity(32 + rest.len());
+        encoding::append(&(VERSION, unix_ms), &mut attributed);
+        if writer.is_some() {
+            encoding::append(&(Attributed, writer), &mut attributed);
+        }
+        encoding::append(&kind, &mut attributed);
+        attributed.extend_from_slice(rest);
+        attributed.into()
     }
 
     /// Deserialises what [`Stamped::encode`] wrote.
@@ -105,8 +93,9 @@ impl Stamped {
     /// make its state diverge.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         // Any depth of these would overflow the stack.
-        if let Some((_, ATTRIBUTED, rest)) = split_head(bytes)
-            && let Ok(((_, ATTRIBUTED), _)) = postcard::take_from_bytes::<(Option<Uuid>, u32)>(rest)
+        if let Some((_, CommandKind::Attributed, rest)) = split_head(bytes)
+            && let Ok(((_, CommandKind::Attributed), _)) =
+                postcard::take_from_bytes::<(Option<Uuid>, CommandKind)>(rest)
         {
             let what = "a command has two writers";
             return Err(DecodeError::Inconsistent { what });
@@ -146,7 +135,7 @@ impl Stamped {
 
     /// The undo in the bytes of [`Stamped::encode`]. Commands of other tables are not deserialised.
     pub fn undo(bytes: &[u8]) -> Option<Box<Undo>> {
-        let (_, REVISIONS, rest) = split_head(bytes)? else {
+        let (_, CommandKind::Revisions, rest) = split_head(bytes)? else {
             return None;
         };
         match postcard::from_bytes(rest).ok()? {
@@ -158,8 +147,8 @@ impl Stamped {
     /// The change of a [`Command::CheckedEntry`] in the bytes of [`Stamped::encode`]. Other commands are not deserialised, and
     /// have none.
     pub fn config_entry_change(bytes: &[u8]) -> Option<ConfigEntryCommand> {
-        let (_, position, _) = split_head(bytes)?;
-        if position != CHECKED_ENTRY {
+        let (_, kind, _) = split_head(bytes)?;
+        if kind != CommandKind::CheckedEntry {
             return None;
         }
         match Self::decode(bytes).ok()?.command {
@@ -169,11 +158,11 @@ impl Stamped {
     }
 }
 
-/// The time of an encoded [`Stamped`], the position of its command, and the bytes after these.
-fn split_head(bytes: &[u8]) -> Option<(u64, u32, &[u8])> {
-    let ((version, unix_ms, position), rest) =
-        postcard::take_from_bytes::<(u8, u64, u32)>(bytes).ok()?;
-    (version == VERSION).then_some((unix_ms, position, rest))
+/// The time of an encoded [`Stamped`], the kind of its command, and the bytes after these.
+fn split_head(bytes: &[u8]) -> Option<(u64, CommandKind, &[u8])> {
+    let ((version, unix_ms, kind), rest) =
+        postcard::take_from_bytes::<(u8, u64, CommandKind)>(bytes).ok()?;
+    (version == VERSION).then_some((unix_ms, kind, rest))
 }
 
 /// The bytes before the length of a value, the value, and the bytes after it. `None` unless the command writes one key, and
@@ -183,10 +172,14 @@ fn split_at_large_value(bytes: &[u8]) -> Option<[&[u8]; 3]> {
         return None;
     }
     let ((_version, _unix_ms, command, _key, op), rest) =
-        postcard::take_from_bytes::<(u8, u64, u32, &[u8], u32)>(bytes).ok()?;
+        postcard::take_from_bytes::<(u8, u64, CommandKind, &[u8], KvOpKind)>(bytes).ok()?;
     let (value, after) = postcard::take_from_bytes::<&[u8]>(rest).ok()?;
     let before = &bytes[..bytes.len() - rest.len()];
-    (command == KV && op <= LAST_WITH_VALUE && value.len() > bytes.len() / 2)
+    let begins_with_value = matches!(
+        op,
+        KvOpKind::Set | KvOpKind::Cas | KvOpKind::Lock | KvOpKind::Unlock
+    );
+    (command == CommandKind::Kv && begins_with_value && value.len() > bytes.len() / 2)
         .then_some([before, value, after])
 }
 
@@ -195,7 +188,8 @@ fn split_at_large_value(bytes: &[u8]) -> Option<[&[u8]; 3]> {
 pub enum Never {}
 
 /// A command that changes the state. Append only: the variant's position is its wire format.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, EnumDiscriminants)]
+#[strum_discriminants(name(CommandKind), vis(pub(super)), derive(Serialize, Deserialize))]
 pub enum Command {
     /// Changes no row. Servers keep their state at its index for a moment, to compare it.
     Noop,
@@ -289,7 +283,8 @@ pub struct KvCommand {
 }
 
 /// An operation on a key. Append only.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, EnumDiscriminants)]
+#[strum_discriminants(name(KvOpKind), vis(pub(super)), derive(Deserialize))]
 pub enum KvOp {
     /// Writes the key. A lock is kept.
     Set(KvWrite),

@@ -154,3 +154,21 @@ fn a_saved_state_has_its_highest_index_and_no_offset() {
     assert!(f.store.has_index_offset() && !saved.has_index_offset());
     assert_eq!(saved.last_index(), f.changed(&key("a")));
 }
+
+#[test]
+fn a_write_from_an_agent_with_a_wrong_clock_ends_no_restore() {
+    let mut f = Fixture::new();
+    f.apply(Command::Restore(RestoreCommand::Part {
+        id: Uuid::nil(),
+        number: 0,
+        bytes: "a".into(),
+    }));
+    let ahead = Stamped {
+        unix_ms: 3_600_000,
+        command: Command::SessionDestroy { id: Uuid::nil() },
+    };
+    let proposed = Stamped::decode(&Stamped::attribute(ahead.encode(), None, 2000)).unwrap();
+    assert_eq!(proposed.command, ahead.command);
+    f.store.apply(2, &proposed);
+    assert!(f.store.tables.staging.is_some());
+}
