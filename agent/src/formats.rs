@@ -1,67 +1,10 @@
 //! The formats and features that this program understands, and those that a cluster uses. The operator compares both
 //! before it gives the servers another program.
 
-use crate::leader::{
-    SUPPORTS_ACL, SUPPORTS_HISTORY, SUPPORTS_INTERMEDIATE, SUPPORTS_MESH, SUPPORTS_SESSION_CHECKS,
-    SUPPORTS_TOKEN_NAMES,
-};
 use crate::rpc;
 use agent_raft::transport;
-use agent_state::Store;
+use agent_state::{Feature, Store};
 use agent_types::formats::{Formats, VersionRange};
-
-/// Gossip tag of servers on which a restore can raise the indexes of the state above those of the log.
-pub(crate) const SUPPORTS_INDEX_OFFSET: &str = "ft_index_offset";
-
-/// Gossip tag of servers that can keep a history of keys and config entries.
-pub(crate) const SUPPORTS_REVISIONS: &str = "ft_revisions";
-
-/// A feature of the replicated state. A leader uses it once every living server announces it with its gossip tag.
-pub(crate) struct Feature {
-    /// The gossip tag.
-    pub(crate) tag: &'static str,
-    /// Whether the state has data of this feature, which a server without it could not read.
-    is_used: fn(&Store) -> bool,
-}
-
-/// All features. Servers announce exactly these.
-pub(crate) static FEATURES: [Feature; 8] = [
-    Feature {
-        tag: SUPPORTS_ACL,
-        is_used: |store| !store.acl().is_empty(),
-    },
-    Feature {
-        tag: SUPPORTS_HISTORY,
-        is_used: |store| !store.history().is_empty(),
-    },
-    Feature {
-        tag: SUPPORTS_INDEX_OFFSET,
-        is_used: Store::has_index_offset,
-    },
-    Feature {
-        tag: SUPPORTS_INTERMEDIATE,
-        is_used: |store| {
-            let mut roots = store.ca_roots().iter();
-            roots.any(|root| !root.intermediate_certs.is_empty())
-        },
-    },
-    Feature {
-        tag: SUPPORTS_MESH,
-        is_used: |store| store.has_virtual_ips() || store.ca_config().is_some(),
-    },
-    Feature {
-        tag: SUPPORTS_REVISIONS,
-        is_used: Store::has_used_revisions,
-    },
-    Feature {
-        tag: SUPPORTS_SESSION_CHECKS,
-        is_used: Store::has_session_checks,
-    },
-    Feature {
-        tag: SUPPORTS_TOKEN_NAMES,
-        is_used: |store| store.acl().has_token_names(),
-    },
-];
 
 /// Formats on disk and between agents.
 fn formats() -> impl Iterator<Item = (&'static str, VersionRange)> {
@@ -75,8 +18,8 @@ fn formats() -> impl Iterator<Item = (&'static str, VersionRange)> {
     single.chain([("rpc", transport::CURRENT)])
 }
 
-fn with_features(features: impl Iterator<Item = &'static Feature>) -> Formats {
-    let features = features.map(|feature| (feature.tag, VersionRange::only(1)));
+fn with_features(features: impl Iterator<Item = Feature>) -> Formats {
+    let features = features.map(|feature| (feature.tag(), VersionRange::only(1)));
     let all = formats().chain(features);
     all.map(|(name, versions)| (name.to_owned(), versions))
         .collect()
@@ -84,7 +27,7 @@ fn with_features(features: impl Iterator<Item = &'static Feature>) -> Formats {
 
 /// What this program understands.
 pub(crate) fn understood() -> Formats {
-    with_features(FEATURES.iter())
+    with_features(Feature::all())
 }
 
 /// What a program has to understand to take the place of this server.
@@ -93,10 +36,8 @@ pub(crate) fn in_use(store: &Store) -> Formats {
 }
 
 /// The features that a state uses.
-pub(crate) fn used_features(store: &Store) -> impl Iterator<Item = &'static Feature> {
-    FEATURES
-        .iter()
-        .filter(move |feature| (feature.is_used)(store))
+pub(crate) fn used_features(store: &Store) -> impl Iterator<Item = Feature> {
+    Feature::all().filter(move |feature| store.uses(*feature))
 }
 
 #[cfg(test)]
@@ -124,6 +65,6 @@ mod tests {
         store.apply(1, &begin);
         let used = in_use(&store);
         let used: Vec<_> = used.keys().filter(is_feature).collect();
-        assert_eq!(used, [SUPPORTS_MESH]);
+        assert_eq!(used, [Feature::Mesh.tag()]);
     }
 }

@@ -154,6 +154,8 @@ struct Server {
     authorizer: Option<security::access::Authorizer>,
     /// The leader's work on tokens.
     acl_duty: Arc<crate::leader::AclDuty>,
+    /// The features that commands may use.
+    features: Arc<crate::leader::FeatureGate>,
     /// Durations of the leader's work.
     timings: Arc<crate::leader::Timings>,
     /// Status of ACL replication, while this server leads.

@@ -1,31 +1,21 @@
 //! The leader's work on ACL tokens: creates the initial management token, and deletes expired ones.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use tokio::sync::watch;
 
 use crate::config::{self, AclReplication};
 use agent_env::Random;
 use agent_state::{Acl, AclCommand, AclGrants, AclToken, GLOBAL_MANAGEMENT, Store};
 
-/// Gossip tag of servers that support ACL commands. An older server stops at such a command.
-pub const SUPPORTS_ACL: &str = "ft_acl";
-
-/// Gossip tag of servers that support names of tokens. An older server stops at the command that sets one.
-pub const SUPPORTS_TOKEN_NAMES: &str = "ft_token_names";
-
 /// Most expired tokens that one command deletes.
 const EXPIRED_BATCH_MAX: usize = 256;
 
-/// The leader's ACL work, and whether all servers support ACL commands.
+/// The leader's ACL work.
 #[derive(Debug)]
 pub struct AclDuty {
     enabled: bool,
     initial_management: agent_types::Secret,
     /// Whether the token is created only in a datacenter that has ACLs of its own already.
     follows_primary: bool,
-    supported: AtomicBool,
-    names_supported: AtomicBool,
     /// Whether the initial management token is no longer awaited.
     settled: watch::Sender<bool>,
 }
@@ -43,36 +33,8 @@ impl AclDuty {
             enabled: settings.enabled,
             initial_management,
             follows_primary: replication == AclReplication::Policies,
-            supported: AtomicBool::new(false),
-            names_supported: AtomicBool::new(false),
             settled: watch::Sender::new(!has_token),
         })
-    }
-
-    /// Reads from the gossip members what all servers support.
-    pub fn follow(&self, members: &[std::sync::Arc<agent_gossip::Member>]) {
-        self.set_names_supported(super::all_servers_support(members, SUPPORTS_TOKEN_NAMES));
-        self.set_supported(super::all_servers_support(members, SUPPORTS_ACL));
-    }
-
-    /// Sets whether all servers that are alive support ACL commands.
-    pub fn set_supported(&self, supported: bool) {
-        self.supported.store(supported, Ordering::Relaxed);
-    }
-
-    /// Whether ACL commands may be proposed.
-    pub fn is_supported(&self) -> bool {
-        self.supported.load(Ordering::Relaxed)
-    }
-
-    /// Sets whether all servers that are alive support names of tokens.
-    pub fn set_names_supported(&self, supported: bool) {
-        self.names_supported.store(supported, Ordering::Relaxed);
-    }
-
-    /// Whether tokens may have names.
-    pub fn supports_names(&self) -> bool {
-        self.names_supported.load(Ordering::Relaxed)
     }
 
     /// Whether the initial management token exists, cannot be created, or is not configured.
@@ -95,7 +57,7 @@ impl AclDuty {
 
     /// Deletes expired tokens, if there are any.
     pub fn expired_tokens(&self, acl: &Acl, unix_ms: u64) -> Option<AclCommand> {
-        if !self.enabled || !self.is_supported() {
+        if !self.enabled {
             return None;
         }
         let expired = acl.expired(unix_ms, EXPIRED_BATCH_MAX);
@@ -136,7 +98,7 @@ impl AclDuty {
         random: &dyn Random,
         checked_restore: &mut Option<u64>,
     ) -> Option<AclCommand> {
-        if !self.enabled || !self.is_supported() {
+        if !self.enabled {
             return None;
         }
         let (secret, acl) = (&self.initial_management.0, store.acl());
@@ -211,12 +173,10 @@ mod tests {
     }
 
     #[test]
-    fn the_initial_token_is_created_once_and_only_if_all_servers_support_acls() {
+    fn the_initial_token_is_created_once() {
         let mut store = Store::default();
         let duty = duty("s");
         let mut checked_restore = None;
-        assert_eq!(next(&duty, &store, &mut checked_restore), None);
-        duty.set_supported(true);
         let step = next(&duty, &store, &mut checked_restore).unwrap();
         assert_eq!(apply(&mut store, step), Outcome::Done);
         assert!(store.acl().token_of("s").is_some());
@@ -227,8 +187,6 @@ mod tests {
     fn a_deleted_initial_token_is_created_again_only_by_a_new_leader() {
         let mut store = Store::default();
         let (first, second) = (duty("s"), duty("other"));
-        first.set_supported(true);
-        second.set_supported(true);
         let mut checked_restore = None;
         let step = next(&first, &store, &mut checked_restore).unwrap();
         apply(&mut store, step);
@@ -253,7 +211,6 @@ mod tests {
     #[test]
     fn an_initial_token_without_its_policy_stays_revoked_under_a_new_leader() {
         let (mut store, duty) = (Store::default(), duty("s"));
-        duty.set_supported(true);
         let step = next(&duty, &store, &mut None).unwrap();
         apply(&mut store, step);
         let mut token = Box::new(AclToken::clone(&store.acl().token_of("s").unwrap()));
@@ -279,7 +236,6 @@ mod tests {
     fn expired_tokens_are_deleted() {
         let mut store = Store::default();
         let duty = duty("");
-        duty.set_supported(true);
         for (number, end) in [(7, Some(100)), (8, Some(101)), (9, None)] {
             let token = Box::new(AclToken {
                 accessor: uuid::Uuid::from_u128(number),

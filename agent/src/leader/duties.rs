@@ -17,8 +17,9 @@ use super::backoff::{Backoff, Subject};
 use super::catalog;
 use super::coordinates::PendingCoordinates;
 use super::expiry::Expiry;
+use super::feature_gate::{FeatureGate, all_servers_support};
 use super::history::{HistoryRecorder, Observed};
-use super::peers::{Policy, View, server_addr};
+use super::peers::{Policy, View};
 use super::session_timers::SessionTimers;
 use super::timings::{Timings, Work};
 use crate::config::Connect;
@@ -27,7 +28,7 @@ use agent_env::Env;
 use agent_gossip::{self, Event, Gossip, Member};
 use agent_raft::SharedStore;
 use agent_raft::{self, Consensus, RaftId, Status};
-use agent_state::{Autopilot, Command, ConfigEntry, Outcome, Stamped};
+use agent_state::{Autopilot, Command, ConfigEntry, Feature, Outcome, Refusal, Stamped};
 use server_change::ServerChange;
 
 mod server_change;
@@ -48,15 +49,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Interval of the deletion of expired tokens, which are not accepted any more anyway.
 const TOKEN_EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Gossip tag of servers that support service mesh commands, which the leader proposes by itself.
-pub const SUPPORTS_MESH: &str = "ft_mesh";
-
-/// Gossip tag of servers that can sign with an intermediate certificate, in a secondary datacenter.
-pub const SUPPORTS_INTERMEDIATE: &str = "ft_intermediate";
-
-/// Gossip tag of servers on which checks can follow sessions.
-pub const SUPPORTS_SESSION_CHECKS: &str = "ft_session_checks";
 
 /// What the leader needs for its work.
 pub struct Duties {
@@ -91,6 +83,8 @@ pub struct Duties {
     pub is_secondary: bool,
     /// Work on ACL tokens.
     pub acl: Arc<AclDuty>,
+    /// The features that commands may use.
+    pub features: Arc<FeatureGate>,
     /// Durations of the work.
     pub timings: Arc<Timings>,
 }
@@ -378,7 +372,7 @@ impl Duties {
             .lock()
             .expect("no code panics while it holds this lock")
             .update(status, &members, autopilot, self.env.clock.unix_ms());
-        self.acl.follow(&members);
+        self.features.follow(&members);
         let (none, paused) = (
             BTreeSet::new(),
             state.backoff.paused_servers(Instant::now()),
@@ -414,9 +408,11 @@ impl Duties {
                 Task::History if !status.membership_committed || status.joint => Ok(false),
                 Task::History => self.write_history(&members, state).await,
                 Task::InitialToken => self.create_initial_token(state).await,
-                Task::Mesh if !all_servers_support(&members, SUPPORTS_MESH) => Ok(false),
                 Task::Mesh => self.reconcile_mesh(cluster, state).await,
-                Task::SessionChecks if !all_servers_support(&members, SUPPORTS_SESSION_CHECKS) => {
+                // The gate would refuse it, with a warning and a pause.
+                Task::SessionChecks
+                    if !all_servers_support(&members, Feature::SessionChecks.tag()) =>
+                {
                     Ok(false)
                 }
                 Task::SessionChecks => self.begin_session_checks(state).await,
@@ -547,24 +543,20 @@ impl Duties {
             unix_ms: self.env.clock.unix_ms(),
             command,
         };
-        self.consensus.propose(stamped.encode()).await
+        let command = stamped.encode();
+        if let Err(error) = self.features.check(&self.shared.load(), &command) {
+            return Ok(Outcome::Error {
+                code: Refusal::MissingFeature,
+                text: error.to_string(),
+            });
+        }
+        self.consensus.propose(command).await
     }
-}
-
-/// Whether all servers that are alive have a tag, and so support the commands that it stands for. An older server would
-/// stop at an unknown command during an upgrade.
-pub(crate) fn all_servers_support(members: &[Arc<Member>], tag: &str) -> bool {
-    members
-        .iter()
-        .filter(|m| m.status == agent_gossip::Status::Alive && server_addr(m).is_some())
-        .all(|m| m.tags.contains_key(tag))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use agent_gossip::Status;
-    use uuid::Uuid;
 
     #[test]
     fn the_task_after_the_one_that_made_a_change_is_next() {
@@ -576,29 +568,5 @@ mod tests {
         assert_eq!(order(position + 1).next(), Some(Task::Expiry));
         assert_eq!(order(position + 1).last(), Some(Task::Members));
         assert_eq!(order(Task::ALL.len()).next(), Some(Task::ALL[0]));
-    }
-
-    fn member(tags: &[&str], status: Status) -> Arc<Member> {
-        let tags = tags
-            .iter()
-            .map(|tag| ((*tag).to_owned(), "8300".to_owned()));
-        Arc::new(Member {
-            name: "m".into(),
-            id: Uuid::nil(),
-            addr: ([127, 0, 0, 1], 8301).into(),
-            generation: 0,
-            status,
-            tags: tags.collect(),
-        })
-    }
-
-    #[test]
-    fn the_mesh_waits_until_all_alive_servers_support_it() {
-        let new = || member(&["port", SUPPORTS_MESH], Status::Alive);
-        let old = |status| member(&["port"], status);
-        let client = || member(&[], Status::Alive);
-        let support_mesh = |members: &[Arc<Member>]| all_servers_support(members, SUPPORTS_MESH);
-        assert!(support_mesh(&[new(), client(), old(Status::Left)]));
-        assert!(!support_mesh(&[new(), old(Status::Alive)]));
     }
 }

@@ -14,10 +14,7 @@ use super::peers::{Change, RemovalReason};
 use crate::bootstrap::raft_cluster_of;
 use agent_gossip::Member;
 use agent_raft::{PeerNode, RaftId, Status};
-use agent_state::{HistoryEntry, HistoryEvent, Query, Store};
-
-/// Gossip tag of servers that support the history.
-pub const SUPPORTS_HISTORY: &str = "ft_history";
+use agent_state::{Feature, HistoryEntry, HistoryEvent, Query, Store};
 
 /// Most entries that wait to be written. Without older servers, one waits for a few milliseconds.
 const PENDING_MAX: usize = 100;
@@ -108,8 +105,8 @@ impl HistoryRecorder {
 
     /// Takes the next entry to write. One that cannot be written is found again by [`Self::observe`].
     pub(super) fn next(&mut self, members: &[Arc<Member>]) -> Option<HistoryEntry> {
-        // An older server would stop at the command.
-        if self.pending.is_empty() || !all_servers_support(members, SUPPORTS_HISTORY) {
+        // The entry would be refused, and lost.
+        if self.pending.is_empty() || !all_servers_support(members, Feature::History.tag()) {
             return None;
         }
         self.pending.pop_front().map(Arc::unwrap_or_clone)
@@ -123,7 +120,7 @@ impl HistoryRecorder {
     fn begins_now(&mut self, observed: &Observed<'_>, began_at: u64) -> bool {
         // The first leader of a cluster writes its id.
         let is_new = observed.store.changed_index(&Query::ClusterId) > began_at;
-        if is_new && !all_servers_support(observed.members, SUPPORTS_HISTORY) {
+        if is_new && !all_servers_support(observed.members, Feature::History.tag()) {
             self.has_none = true;
         }
         is_new && !self.has_none

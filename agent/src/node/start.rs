@@ -30,7 +30,6 @@ use super::security::certificates::certify::follow_mesh_roots;
 use super::security::certificates::own_certificate::{renew_own_certificate, warn_of_expiry};
 use super::{Inner, Node, Phase, Server};
 use crate::config::{AclReplication, Bootstrap, Config};
-use crate::formats::FEATURES;
 use crate::leader::peers::server_addr;
 use crate::leader::{AclDuty, Duties};
 use crate::local::Local;
@@ -41,7 +40,7 @@ use agent_gossip::{self, Gossip, Tags};
 use agent_raft::SharedStore;
 use agent_raft::transport::{self, Pool, Purpose, VersionRange, Versions};
 use agent_raft::{self, AddressBook, Consensus};
-use agent_state::{Autopilot, Store};
+use agent_state::{Autopilot, Feature, Store};
 
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -356,6 +355,7 @@ impl Node {
             connect: config.connect.clone(),
             is_secondary: config.is_secondary(),
             acl: server.acl_duty.clone(),
+            features: server.features.clone(),
             timings: server.timings.clone(),
         };
         self.spawn_timer(duties.run());
@@ -432,6 +432,7 @@ fn open_server(
             held_snapshots: Default::default(),
             authorizer,
             acl_duty,
+            features: Arc::default(),
             timings: Arc::default(),
             acl_replication: Default::default(),
             logins: Default::default(),
@@ -612,8 +613,8 @@ fn tags(config: &Config, node_id: Uuid) -> Tags {
         put("grpc_tls_port", port.to_string());
     }
     put("raft_vsn", "3".to_owned());
-    for feature in &FEATURES {
-        put(feature.tag, "1".to_owned());
+    for feature in Feature::all() {
+        put(feature.tag(), "1".to_owned());
     }
     if let Some(wan) = config.wan_bind() {
         put(WAN_JOIN_PORT, wan.port().to_string());
@@ -639,7 +640,7 @@ mod tests {
         let tags = tags(&config, Uuid::nil());
         let names = tags.iter().map(|(name, _)| name);
         let announced: Vec<_> = names.filter(|name| name.starts_with("ft_")).collect();
-        let mut listed = FEATURES.each_ref().map(|feature| feature.tag);
+        let mut listed: Vec<_> = Feature::all().map(Feature::tag).collect();
         listed.sort_unstable();
         assert_eq!(announced, listed);
     }

@@ -226,5 +226,5 @@ fn a_secondary_of_one_release_does_not_report_an_old_server() {
     ]);
     cluster["B"].wait_until_up();
     cluster["B"].wait_for_token("root");
-    assert_eq!(cluster["B"].count("without ACL support"), 0);
+    assert_eq!(cluster["B"].count("without the feature"), 0);
 }

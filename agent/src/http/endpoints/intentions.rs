@@ -17,14 +17,15 @@ use crate::http::request::{Params, Request};
 use crate::http::response::Response;
 use crate::http::result_filter::ResultFilter;
 use crate::http::{Api, Server};
-use crate::leader::SUPPORTS_HISTORY;
 use crate::node::ReadOptions;
 use agent_acl::{Access, Resource};
 use agent_state::entries::intentions::{self, Decision, End, Intention, IntentionRequest};
 use agent_state::entries::{self};
 use agent_state::filter::schema::Schema;
 use agent_state::name::is_same_name;
-use agent_state::{Answer, ConfigEntry, ConfigEntryCommand, GraphAnswer, GraphQuery, Query};
+use agent_state::{
+    Answer, ConfigEntry, ConfigEntryCommand, Feature, GraphAnswer, GraphQuery, Query,
+};
 
 /// Maximum number of attempts when the config entry is modified concurrently.
 const TRIES: u32 = 16;
@@ -206,7 +207,7 @@ async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Respo
     };
     required(params, "name")?;
     let services = params.all("name").map(str::to_owned).collect();
-    let (found, headers) = match server.api().servers_support(SUPPORTS_HISTORY) {
+    let (found, headers) = match server.api().servers_support(Feature::History.tag()) {
         true => {
             let query = Query::Graph(GraphQuery::Matching { end, services });
             read_intentions(server, params, query).await?
@@ -255,7 +256,7 @@ pub(crate) async fn decide<A: Api>(
     destination: &str,
 ) -> Result<(Option<Decision>, Headers), Error> {
     // Servers of release 0.1.0 know neither the history nor this query.
-    if !server.api().servers_support(SUPPORTS_HISTORY) {
+    if !server.api().servers_support(Feature::History.tag()) {
         // During an upgrade, only intentions that the token may see count.
         let (found, headers) = list(server, params).await?;
         let found = intentions::deciding(&found, source, destination);

@@ -10,7 +10,7 @@ use hyper::StatusCode;
 use tokio::time::timeout;
 
 use crate::consul_snapshot::{self, RestoreReport};
-use crate::formats::{SUPPORTS_INDEX_OFFSET, used_features};
+use crate::formats::used_features;
 use crate::http::blocking::{check_scope, reply_now, set_leader_headers};
 use crate::http::error::Error;
 use crate::http::request::Request;
@@ -20,7 +20,9 @@ use crate::node::Reply;
 use agent_client::archive::{self, ARCHIVE_BYTES_MAX};
 use agent_consul_snapshot::{unwrap_own, wrap};
 use agent_raft::run_blocking;
-use agent_state::{AclToken, Answer, Command, Query, RESTORE_PART_BYTES, RestoreCommand, Store};
+use agent_state::{
+    AclToken, Answer, Command, Feature, Query, RESTORE_PART_BYTES, RestoreCommand, Store,
+};
 use indexes::{Position, floor_above_running, index_floor};
 
 /// How long a client may take to send a snapshot.
@@ -118,7 +120,7 @@ async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<
         other.ok_or_else(|| Error::bad_request("Invalid index-above: expected an index"))?;
     let (own, _) = reply_now(server, &request.params, Query::Noop).await?;
     if let Some(above) = floor_above_running(other, own.index) {
-        if !server.api().servers_support(SUPPORTS_INDEX_OFFSET) {
+        if !server.api().servers_support(Feature::IndexOffset.tag()) {
             return Err(Error::bad_request(
                 "a server runs a release before 0.4.0: upgrade it first",
             ));
@@ -189,7 +191,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     let bytes = state.len();
     drop(state);
     match index_floor(&position, &own) {
-        Some(above) if server.api().servers_support(SUPPORTS_INDEX_OFFSET) => {
+        Some(above) if server.api().servers_support(Feature::IndexOffset.tag()) => {
             let raise = RestoreCommand::RaiseIndexes { above };
             server.apply(Command::Restore(raise)).await?;
         }
@@ -219,7 +221,7 @@ fn check(
     initial_token: Option<AclToken>,
 ) -> Result<Checked, String> {
     let features = |store: &Store| {
-        let used = used_features(store).map(|feature| feature.tag);
+        let used = used_features(store).map(Feature::tag);
         used.collect::<Vec<_>>()
     };
     let archive = &unwrap_own(archive).map_err(|error| error.to_string())?;

@@ -55,7 +55,7 @@ impl Leader {
     fn gossip(&mut self, id: RaftId, status: MemberStatus, tags: &[&str]) {
         let mut all = Tags::from([("role", "consul"), ("port", "8300")]);
         if !tags.contains(&"old") {
-            all.insert(SUPPORTS_HISTORY, "1");
+            all.insert(Feature::History.tag(), "1");
         }
         for tag in tags {
             all.insert(*tag, "1");

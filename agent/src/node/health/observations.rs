@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::leader::all_servers_support;
 use crate::leader::autopilot::ClusterHealth;
-use crate::leader::{SUPPORTS_HISTORY, all_servers_support};
 use crate::local::SyncReport;
 use crate::node::{
     Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
@@ -18,7 +18,7 @@ use crate::tls::expiry::CertificateFile;
 use agent_client::tls::pem::Validity;
 use agent_env::PendingCall;
 use agent_gossip::Member;
-use agent_state::{Answer, CaRoot, HistoryEntry, Query};
+use agent_state::{Answer, CaRoot, Feature, HistoryEntry, Query};
 use agent_types::alarm::Alarm;
 use agent_types::diagnosis::CatalogHealth;
 
@@ -97,7 +97,7 @@ impl Node {
         let members = node.members_of_datacenter();
         let history = async {
             // An older server does not know this question.
-            match all_servers_support(&members, SUPPORTS_HISTORY) {
+            match all_servers_support(&members, Feature::History.tag()) {
                 true => node.look_up(Query::History).await,
                 false => None,
             }

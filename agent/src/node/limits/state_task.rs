@@ -6,11 +6,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::formats::SUPPORTS_REVISIONS;
 use crate::node::{Node, Server};
 use crate::rpc::{Answer, Request, ServerLimits};
 use agent_raft::RaftId;
-use agent_state::{Command, RevisionCommand, RevisionSettings};
+use agent_state::{Command, Feature, RevisionCommand, RevisionSettings};
 
 /// Time between two rounds, and between those while a change of the history waits for other servers.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -133,9 +132,9 @@ async fn follow_history(node: &Node, server: &Server, others: &Others) -> bool {
             let members = node.servers();
             let mut supporting = members
                 .iter()
-                .filter(|one| one.tags.contains_key(SUPPORTS_REVISIONS));
+                .filter(|one| one.tags.contains_key(Feature::Revisions.tag()));
             let supporting: Vec<_> = supporting.by_ref().map(|one| one.id).collect();
-            node.servers_support(SUPPORTS_REVISIONS)
+            node.servers_support(Feature::Revisions.tag())
                 && peers.all(|(_, peer)| supporting.contains(&peer.node_id))
         }
         // One server that lacks the setting must not delete the history when it leads.

@@ -60,7 +60,7 @@ pub(in crate::node) async fn follow_servers(node: Node, addresses: AddressBook) 
             let peers = server.consensus.status().peers;
             addresses.store(Arc::new(address_book(&members, &peers)));
             // A new leader needs this before its duties have run once.
-            server.acl_duty.follow(&members);
+            server.features.follow(&members);
         }
         let changes = alive.update(&members);
         for address in changes.gone {

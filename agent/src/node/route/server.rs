@@ -131,12 +131,12 @@ impl Server {
                 else {
                     return Err(self.quota_refusal(caller).await);
                 };
-                let command = self.attribute(caller, command)?;
+                let command = self.prepare(caller, command)?;
                 Ok(tokio::time::timeout_at(deadline, self.consensus.propose(command)).await)
             })
             .await?
         } else {
-            let command = self.attribute(caller, command)?;
+            let command = self.prepare(caller, command)?;
             tokio::time::timeout_at(deadline, self.consensus.propose(command)).await
         };
         match proposed {
@@ -173,15 +173,19 @@ impl Server {
             UndoProposal::Txn(ops) => Command::Txn(ops),
         };
         let unix_ms = self.clock.unix_ms();
-        let command = self.attribute(caller, Stamped { unix_ms, command }.encode())?;
+        let command = self.prepare(caller, Stamped { unix_ms, command }.encode())?;
         let proposed = tokio::time::timeout_at(deadline, self.consensus.propose(command)).await;
         let outcome = proposed.map_err(|_| Error::Unknown)??;
         Ok(Some(Outcome::Bool(matches!(outcome, Outcome::Txn(_)))))
     }
 
-    /// Gives a command the leader's time, and its writer if the history is on.
-    fn attribute(&self, caller: &Caller, command: Bytes) -> Result<Bytes, Error> {
+    /// The last step before the log: checks that all servers can apply a command, and gives it the leader's time, and its
+    /// writer if the history is on.
+    fn prepare(&self, caller: &Caller, command: Bytes) -> Result<Bytes, Error> {
         let store = self.shared.load();
+        self.features
+            .check(&store, &command)
+            .map_err(|error| Error::Refused(error.to_string()))?;
         let writer = match store.revision_settings() {
             Some(_) => self.holder(&store, caller)?.map(|holder| holder.accessor()),
             None => None,

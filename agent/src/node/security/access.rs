@@ -44,12 +44,6 @@ const UNKNOWN_SECRET_BYTES_MAX: usize = 256;
 /// Longest time for which a secret is remembered as unknown. Its token may be created or replicated at any moment.
 const UNKNOWN_TTL_MAX: Duration = Duration::from_secs(1);
 
-/// Error message while a server without ACL support is in the cluster.
-pub(in crate::node) const OLD_SERVER: &str = "a server in this cluster runs a version without ACL support, and would stop at this command: upgrade it first";
-
-/// Error message for a token with a name while a server that knows no such names is in the cluster.
-const NO_TOKEN_NAMES: &str = "a server in this cluster runs a version in which tokens have no Name: upgrade it first, or leave the Name out";
-
 /// Whose permissions a handle's requests have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::node) enum Caller {
@@ -634,16 +628,6 @@ impl Server {
         holder.check_command(&store, &stamped.command)?;
         let outcome = match &mut stamped.command {
             Command::Txn(ops) => refused_txn(&holder, &store, ops),
-            Command::Acl(_) if !self.acl_duty.is_supported() => Some(Outcome::Error {
-                code: agent_state::Refusal::InvalidAcl,
-                text: OLD_SERVER.to_owned(),
-            }),
-            Command::Acl(AclCommand::SetNamedToken { .. }) if !self.acl_duty.supports_names() => {
-                Some(Outcome::Error {
-                    code: agent_state::Refusal::InvalidAcl,
-                    text: NO_TOKEN_NAMES.to_owned(),
-                })
-            }
             Command::Acl(step) => match (authorizer.invalid(&store, step), step) {
                 (Some(text), _) => Some(Outcome::Error {
                     code: agent_state::Refusal::InvalidAcl,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use super::access::{Caller, OLD_SERVER};
+use super::access::Caller;
 use crate::node::{Error, Node, Server};
 use crate::rpc::{Answer, Request};
 use agent_acl::login::{
@@ -103,10 +103,7 @@ impl Server {
         if self.authorizer.is_none() {
             return Err(Error::Refused("ACL support disabled".to_owned()));
         }
-        match self.acl_duty.is_supported() {
-            true => Ok(()),
-            false => Err(Error::Refused(OLD_SERVER.to_owned())),
-        }
+        Ok(())
     }
 
     async fn identity(

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{WAIT_MAX, apply_all};
-use crate::node::security::access::{Caller, OLD_SERVER};
+use crate::node::security::access::Caller;
 use crate::node::{Error, Node, ReadOptions, Reply, Server};
 use crate::rpc::{Answer as RpcAnswer, Request};
 use agent_acl::replication::{ReplicationStatus, Rows, steps};
@@ -104,9 +104,6 @@ async fn replicate_acl(
     }
     if !server.leads() {
         return Err(Error::NoLeader);
-    }
-    if !server.acl_duty.is_supported() {
-        return Err(Error::Refused(OLD_SERVER.to_owned()));
     }
     if !(copies_tokens || server.resolves_in_primary()) {
         // A snapshot with tokens was restored meanwhile.

@@ -8,7 +8,6 @@ use tokio::time::Instant;
 use super::{Position, WAIT_MAX};
 use crate::ca::secondary::{self, Step};
 use crate::ca::settings::KeyKind;
-use crate::leader::{SUPPORTS_INTERMEDIATE, all_servers_support};
 use crate::node::{Error, Node, ReadOptions, Server};
 use crate::rpc::{Answer, Request};
 use agent_raft::run_blocking;
@@ -27,12 +26,6 @@ pub(super) async fn follow_primary_ca(
     primary: &Node,
     position: Position,
 ) -> Result<Position, Error> {
-    if !all_servers_support(&node.servers(), SUPPORTS_INTERMEDIATE) {
-        return Err(Error::Refused(
-            "a server in this datacenter runs a version that cannot sign with an intermediate certificate: upgrade it first"
-                .to_owned(),
-        ));
-    }
     let left = position
         .until_ms
         .saturating_sub(node.inner.env.clock.unix_ms());
