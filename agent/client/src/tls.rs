@@ -4,6 +4,7 @@ pub mod files;
 pub mod issue;
 pub mod pem;
 pub mod signing_key;
+pub mod trust;
 mod unverified;
 mod verifier;
 
@@ -15,12 +16,13 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, Error as TlsError, RootCertStore, WantsVerifier,
+    CertificateError, ClientConfig, ConfigBuilder, Error as TlsError, WantsVerifier,
 };
 
 use agent_env::BoxStream;
 
 pub use files::Error;
+use trust::Trusted;
 pub use unverified::unverified;
 pub use verifier::ChainVerifier;
 
@@ -58,10 +60,11 @@ impl ClientTls {
     pub fn load(&self) -> Result<Arc<ClientConfig>, Error> {
         let provider = Arc::new(crypto_provider());
         let builder = builder(Arc::clone(&provider))?;
-        let roots = files::authorities(self.ca_file.as_deref(), self.ca_path.as_deref())?;
+        let roots = trust::load(self.ca_file.as_deref(), self.ca_path.as_deref())?;
         let verifier = match self.skip_verify {
             true => ChainVerifier::anybody(provider),
-            false => ChainVerifier::of_services(roots.unwrap_or_else(system), provider),
+            false if roots.is_empty() => ChainVerifier::of_services(system(), provider),
+            false => ChainVerifier::of_services(roots, provider),
         };
         let builder = builder
             .dangerous()
@@ -81,12 +84,14 @@ impl ClientTls {
     /// When the text has no CA certificate.
     pub fn trusting(pem: &str) -> Result<Arc<ClientConfig>, Error> {
         let refused = |why: &str| Error::Setup(format!("invalid CA certificates: {why}"));
-        let roots = pem::roots(pem).map_err(|why| refused(&why))?;
+        let roots: Vec<Trusted> = agent_types::pem::all(pem)
+            .and_then(|all| all.into_iter().map(Trusted::parse).collect())
+            .map_err(|why| refused(&why))?;
         if roots.is_empty() {
             return Err(refused("there is none"));
         }
         let provider = Arc::new(crypto_provider());
-        let verifier = ChainVerifier::of_services(roots.into(), Arc::clone(&provider));
+        let verifier = ChainVerifier::of_services(roots, Arc::clone(&provider));
         let config = builder(provider)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
@@ -104,10 +109,9 @@ fn builder(
 }
 
 /// The system's CA certificates. Unreadable ones are skipped.
-fn system() -> Arc<RootCertStore> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    Arc::new(roots)
+fn system() -> Vec<Trusted> {
+    let all = rustls_native_certs::load_native_certs().certs;
+    all.into_iter().flat_map(Trusted::parse).collect()
 }
 
 /// Makes the TLS handshake with the server of this name.

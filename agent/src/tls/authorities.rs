@@ -1,7 +1,5 @@
-//! The certificates of `ca_file` or `ca_path`. rustls keeps only the name and key of a trust anchor, so each handshake
-//! selects those that are valid CAs at its time.
+//! Verifies other agents and clients with the certificates of `ca_file` or `ca_path`.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::danger::{
@@ -14,31 +12,20 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error as TlsError, RootCertStore,
-    SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error as TlsError, SignatureScheme,
 };
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::ParsedExtension;
 use x509_parser::parse_x509_certificate;
-use x509_parser::x509::X509Version;
 
 use crate::config::TlsInterface;
-use agent_client::tls::pem::Validity;
+use agent_client::tls::trust::{self, Trusted};
 use agent_client::tls::{ChainVerifier, Error, files};
-
-/// A certificate that the settings name as trusted.
-#[derive(Debug)]
-pub(super) struct Authority {
-    pub(super) path: PathBuf,
-    pub(super) validity: Validity,
-    /// Whether it may issue certificates.
-    pub(super) is_ca: bool,
-    subject: Vec<u8>,
-    certificate: CertificateDer<'static>,
-}
 
 /// Verifies the other side of a connection with the authorities of an interface.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    authorities: Vec<Authority>,
+    authorities: Vec<Trusted>,
     subjects: Vec<DistinguishedName>,
     provider: Arc<CryptoProvider>,
     requires_client_certificate: bool,
@@ -46,62 +33,53 @@ pub(super) struct Verifier {
     pub(super) verifies_name: bool,
 }
 
-impl Authority {
-    fn load(tls: &TlsInterface) -> Result<Vec<Self>, Error> {
-        let paths = match (&tls.ca_file, &tls.ca_path) {
-            (Some(file), _) => vec![file.clone()],
-            (None, Some(directory)) => files::files_of(directory)?,
-            (None, None) => Vec::new(),
-        };
-        let mut all = Vec::new();
-        for path in paths {
-            for certificate in files::certificates(&path)? {
-                let (_, parsed) =
-                    parse_x509_certificate(&certificate).map_err(|error| Error::Content {
-                        what: "CA certificates",
-                        path: path.clone(),
-                        why: error.to_string(),
-                    })?;
-                all.push(Self {
-                    path: path.clone(),
-                    validity: Validity {
-                        begins: parsed.validity().not_before.timestamp(),
-                        ends: parsed.validity().not_after.timestamp(),
-                    },
-                    // Version 1 has no extensions.
-                    is_ca: parsed.is_ca() || parsed.version() == X509Version::V1,
-                    subject: parsed.subject().as_raw().to_vec(),
-                    certificate: certificate.clone(),
-                });
-            }
-        }
-        Ok(all)
-    }
+fn load(tls: &TlsInterface) -> Result<Vec<Trusted>, Error> {
+    trust::load(tls.ca_file.as_deref(), tls.ca_path.as_deref())
+}
 
-    /// The best authority that the interface's own chain names as an issuer: a CA, and then the one that expires last.
-    pub(super) fn of_own_certificate(tls: &TlsInterface) -> Option<Self> {
-        let chain = files::certificates(tls.cert_file.as_ref()?).ok()?;
-        let is_issuer = |authority: &Self| {
-            let mut parsed = chain.iter().flat_map(|one| parse_x509_certificate(one));
-            parsed.any(|(_, one)| one.issuer().as_raw() == authority.subject)
-        };
-        let all = Self::load(tls).ok()?;
-        let is_own = |one: &Self| chain.first() == Some(&one.certificate);
-        let best = all
-            .into_iter()
-            .filter(is_issuer)
-            .max_by_key(|one| (is_own(one), one.is_ca, one.validity.ends));
-        // A self-signed certificate needs no CA.
-        best.filter(|one| !is_own(one))
-    }
+/// The best trusted certificate that the interface's own chain names as an issuer: a CA, and then the one that expires last.
+pub(super) fn own_issuer(tls: &TlsInterface) -> Option<Trusted> {
+    let chain = files::certificates(tls.cert_file.as_ref()?).ok()?;
+    let is_issuer = |trusted: &Trusted| {
+        let mut parsed = chain.iter().flat_map(|one| parse_x509_certificate(one));
+        parse_x509_certificate(&trusted.certificate)
+            .is_ok_and(|(_, issuer)| parsed.any(|(_, one)| names_issuer(&one, &issuer)))
+    };
+    let is_own = |one: &Trusted| chain.first() == Some(&one.certificate);
+    let best = load(tls)
+        .ok()?
+        .into_iter()
+        .filter(is_issuer)
+        .max_by_key(|one| (is_own(one), one.is_ca, one.validity.ends));
+    // A self-signed certificate needs no CA.
+    best.filter(|one| !is_own(one))
+}
+
+/// Compares key identifiers too, because the old and the new CA of a rotation often have the same subject.
+fn names_issuer(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+    let named = certificate
+        .extensions()
+        .iter()
+        .find_map(|one| match one.parsed_extension() {
+            ParsedExtension::AuthorityKeyIdentifier(id) => Some(id.key_identifier.as_ref()?.0),
+            _ => None,
+        });
+    let has_other_key = issuer
+        .extensions()
+        .iter()
+        .any(|one| match one.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(id) => named.is_some_and(|named| named != id.0),
+            _ => false,
+        });
+    certificate.issuer().as_raw() == issuer.subject().as_raw() && !has_other_key
 }
 
 impl Verifier {
     pub(super) fn load(tls: &TlsInterface, provider: Arc<CryptoProvider>) -> Result<Self, Error> {
-        let roots = super::setup::authorities(tls)?;
+        let authorities = load(tls)?;
         Ok(Self {
-            authorities: Authority::load(tls)?,
-            subjects: roots.map(|roots| roots.subjects()).unwrap_or_default(),
+            subjects: trust::roots(&authorities).subjects(),
+            authorities,
             provider,
             requires_client_certificate: tls.verify_incoming,
             verifies_name: true,
@@ -111,17 +89,6 @@ impl Verifier {
     /// Whether the settings name no authority.
     pub(super) fn is_empty(&self) -> bool {
         self.authorities.is_empty()
-    }
-
-    /// The trust anchors for a certificate. One that is no CA vouches only for itself.
-    fn roots_for(&self, shown: &CertificateDer<'_>, now: UnixTime) -> Arc<RootCertStore> {
-        let valid = self.authorities.iter().filter(|one| {
-            (one.is_ca || one.certificate == *shown)
-                && now.as_secs().cast_signed() <= one.validity.ends
-        });
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(valid.map(|one| CertificateDer::from(&*one.certificate)));
-        Arc::new(roots)
     }
 }
 
@@ -171,7 +138,7 @@ impl ClientCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, TlsError> {
         WebPkiClientVerifier::builder_with_provider(
-            self.roots_for(shown, now),
+            trust::roots_for(&self.authorities, shown, now).into(),
             self.provider.clone(),
         )
         .build()
@@ -193,7 +160,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
         ChainVerifier::new(
-            self.roots_for(shown, now),
+            trust::roots_for(&self.authorities, shown, now).into(),
             self.provider.clone(),
             self.verifies_name,
         )

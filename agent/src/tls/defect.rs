@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use x509_parser::parse_x509_certificate;
 use x509_parser::time::ASN1Time;
 
-use super::authorities::Authority;
+use super::authorities::own_issuer;
 use super::expiry::ROTATE_CA;
 use crate::config::TlsInterface;
 use agent_client::tls::files;
@@ -28,7 +28,7 @@ pub enum Defect {
 pub(super) fn find(rpc: &TlsInterface, is_server: bool) -> Option<Defect> {
     let uses_tls = rpc.verify_outgoing || (is_server && rpc.verify_incoming);
     let path = rpc.cert_file.as_ref().filter(|_| uses_tls)?;
-    match Authority::of_own_certificate(rpc) {
+    match own_issuer(rpc) {
         Some(issuer) if !issuer.is_ca => return Some(Defect::NoCa(issuer.path)),
         Some(ca) if ca.validity.ends < ASN1Time::now().timestamp() => {
             return Some(Defect::ExpiredCa(ca.path));

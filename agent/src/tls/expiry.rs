@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use tokio_rustls::rustls::{CertificateError, Error as TlsError};
 
-use super::authorities::Authority;
+use super::authorities::own_issuer;
 use crate::config;
 use agent_client::tls::files;
 use agent_client::tls::pem::{self, Validity};
@@ -49,7 +49,7 @@ pub fn certificate_files(tls: &config::Tls) -> Vec<CertificateFile> {
                 validity,
                 is_ca: false,
             });
-            if let Some(ca) = Authority::of_own_certificate(interface)
+            if let Some(ca) = own_issuer(interface)
                 && ca.validity.ends < validity.ends
                 && found.iter().all(|file| file.path != ca.path)
             {

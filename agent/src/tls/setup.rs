@@ -44,6 +44,7 @@ pub(super) fn incoming(
     let files = (!files.is_empty()).then(|| Arc::new(files) as Arc<dyn ClientCertVerifier>);
     let verifier =
         mesh.map(|mesh| Arc::new(ClientVerifier::new(files.clone(), mesh.clone(), provider)));
+    let verifies_clients = verifier.is_some() || files.is_some();
     let builder = match (&verifier, files) {
         (Some(verifier), _) => builder.with_client_cert_verifier(verifier.clone()),
         (None, Some(files)) => builder.with_client_cert_verifier(files),
@@ -56,8 +57,8 @@ pub(super) fn incoming(
         (_, _, Some(own)) => builder.with_cert_resolver(own.clone()),
         _ => return Ok(None),
     };
-    if verifier.is_some() {
-        // Without resumption, each handshake verifies against the current roots. There are few handshakes.
+    if verifies_clients {
+        // A resumed session is not verified, so it would outlive the client's certificate and its CA.
         config.session_storage = Arc::new(NoServerSessionStorage {});
     }
     let config = Arc::new(config);

@@ -9,7 +9,7 @@ use tokio_rustls::rustls::pki_types::pem::{Error as PemError, PemObject as _};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{Error as TlsError, RootCertStore};
 
-use super::pem;
+use super::{pem, trust};
 use agent_env::text_file;
 
 /// Why TLS cannot be set up. The previous settings stay in use.
@@ -115,22 +115,8 @@ pub fn authorities(
     file: Option<&Path>,
     folder: Option<&Path>,
 ) -> Result<Option<Arc<RootCertStore>>, Error> {
-    let files = match (file, folder) {
-        (Some(file), _) => vec![file.to_owned()],
-        (None, Some(folder)) => files_of(folder)?,
-        (None, None) => return Ok(None),
-    };
-    let mut roots = RootCertStore::empty();
-    for path in files {
-        for certificate in certificates(&path)? {
-            roots.add(certificate).map_err(|error| Error::Content {
-                what: "CA certificates",
-                path: path.clone(),
-                why: error.to_string(),
-            })?;
-        }
-    }
-    Ok(Some(Arc::new(roots)))
+    let all = trust::load(file, folder)?;
+    Ok((!all.is_empty()).then(|| Arc::new(trust::roots(&all))))
 }
 
 /// The certificate files in a folder.

@@ -25,6 +25,15 @@ pub struct Validity {
     pub ends: i64,
 }
 
+impl Validity {
+    pub(super) fn of(certificate: &X509Certificate<'_>) -> Self {
+        Self {
+            begins: certificate.validity().not_before.timestamp(),
+            ends: certificate.validity().not_after.timestamp(),
+        }
+    }
+}
+
 /// Validity period of the first certificate in a PEM text.
 ///
 /// # Errors
@@ -40,10 +49,7 @@ pub fn validity(pem: &str) -> Result<Validity, String> {
 pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, String> {
     let parsed = X509Certificate::from_der(certificate);
     let (_, cert) = parsed.map_err(|error| format!("it cannot be read: {error}"))?;
-    Ok(Validity {
-        begins: cert.validity().not_before.timestamp(),
-        ends: cert.validity().not_after.timestamp(),
-    })
+    Ok(Validity::of(&cert))
 }
 
 /// Checks that a certificate matches its key and CA, is valid at `now` (seconds since the Unix epoch), and has all of

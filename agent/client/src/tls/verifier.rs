@@ -15,6 +15,8 @@ use tokio_rustls::rustls::{
 use x509_parser::parse_x509_certificate;
 use x509_parser::time::ASN1Time;
 
+use super::trust::{self, Trusted};
+
 /// A certificate verifier for servers that checks the chain and optionally the server name.
 #[derive(Debug)]
 pub struct ChainVerifier {
@@ -29,9 +31,9 @@ enum Trust {
     Roots {
         roots: Arc<RootCertStore>,
         by_name: bool,
-        /// Whether a server may show a trusted CA certificate as its own.
-        accepts_roots: bool,
     },
+    /// Those that have their name in one of these certificates, or in one that a valid CA among these has issued.
+    Certificates(Vec<Trusted>),
     /// Those that have the key of their certificate.
     AnyCertificate,
     /// All, so also those with certificates or keys that the provider cannot read.
@@ -41,22 +43,14 @@ enum Trust {
 impl ChainVerifier {
     /// Trusts certificates issued by these CAs. With `by_name`, the server name must match too.
     pub fn new(roots: Arc<RootCertStore>, provider: Arc<CryptoProvider>, by_name: bool) -> Self {
-        let trust = Trust::Roots {
-            roots,
-            by_name,
-            accepts_roots: false,
-        };
+        let trust = Trust::Roots { roots, by_name };
         Self { trust, provider }
     }
 
     /// Verifies as Go does, which also accepts a self-signed certificate that is trusted. `openssl req -x509` marks
     /// these as CAs.
-    pub(super) fn of_services(roots: Arc<RootCertStore>, provider: Arc<CryptoProvider>) -> Self {
-        let trust = Trust::Roots {
-            roots,
-            by_name: true,
-            accepts_roots: true,
-        };
+    pub(super) fn of_services(trusted: Vec<Trusted>, provider: Arc<CryptoProvider>) -> Self {
+        let trust = Trust::Certificates(trusted);
         Self { trust, provider }
     }
 
@@ -97,21 +91,18 @@ impl ServerCertVerifier for ChainVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        let Trust::Roots {
-            roots,
-            by_name,
-            accepts_roots,
-        } = &self.trust
-        else {
-            return Ok(ServerCertVerified::assertion());
+        let (roots, by_name, accepts_roots) = match &self.trust {
+            Trust::Roots { roots, by_name } => (Arc::clone(roots), *by_name, false),
+            Trust::Certificates(all) => (Arc::new(trust::roots_for(all, own, now)), true, true),
+            Trust::AnyCertificate | Trust::Unchecked => return Ok(ServerCertVerified::assertion()),
         };
         let cert = ParsedCertificate::try_from(own)?;
         let known = self.provider.signature_verification_algorithms.all;
-        let chain = verify_server_cert_signed_by_trust_anchor(&cert, roots, between, now, known);
-        if chain.is_err() && !(*accepts_roots && is_valid_root(own, roots, now)) {
+        let chain = verify_server_cert_signed_by_trust_anchor(&cert, &roots, between, now, known);
+        if chain.is_err() && !(accepts_roots && is_valid_root(own, &roots, now)) {
             chain?;
         }
-        if *by_name {
+        if by_name {
             verify_server_name(&cert, name)?;
         }
         Ok(ServerCertVerified::assertion())

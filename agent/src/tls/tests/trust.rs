@@ -54,6 +54,22 @@ async fn only_a_valid_ca_vouches_for_others() {
                 "{client} to {server}: {result:?}"
             );
         }
+        // Commands and health checks.
+        let (listener, address) = listen().await;
+        tokio::spawn(serve_https(Https::new(
+            listener,
+            files.tls("ca", name, ""),
+            Default::default(),
+        )));
+        let settings = ClientTls {
+            ca_file: Some(files.path("ca.pem")),
+            server_name: Some("localhost".into()),
+            ..ClientTls::default()
+        };
+        let client = Client::new(&format!("https://{address}")).unwrap();
+        let client = client.with_tls(&settings, false).unwrap();
+        let response = client.get("/v1/status/leader").await;
+        assert_eq!(response.is_ok(), is_trusted, "{name}");
     }
     // The agents that are refused know why.
     assert_eq!(tls("leaf").defect(), None);
@@ -107,4 +123,28 @@ async fn https_without_verify_incoming_serves_a_client_with_a_foreign_certificat
     let client = Client::new(&format!("https://{address}")).unwrap();
     let client = client.with_tls(&foreign, false).unwrap();
     client.get("/v1/status/leader").await.unwrap();
+}
+
+#[test]
+fn a_new_ca_with_the_same_subject_does_not_hide_the_end_of_the_old_one() {
+    let files = Files::new();
+    let [old, _] = [2001, 3001].map(|year| {
+        files.trust("same", |params| {
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        })
+    });
+    files.issue(&old, "server", "by-old");
+    let defect = files.tls("ca", "by-old", MUTUAL).defect();
+    assert!(matches!(defect, Some(Defect::ExpiredCa(_))), "{defect:?}");
+}
+
+#[test]
+fn only_sessions_without_a_client_certificate_are_resumed() {
+    let files = Files::new();
+    for (settings, resumes) in [(MUTUAL, false), ("", true)] {
+        let active = files.tls("ca", "server", settings).active.load_full();
+        let https = active.https.as_ref().unwrap();
+        assert_eq!(https.session_storage.can_cache(), resumes);
+    }
 }

@@ -1,0 +1,85 @@
+//! Trusted certificates. rustls keeps only the name and key of a trust anchor, so each handshake selects those that are
+//! valid CAs at its time.
+
+use std::path::{Path, PathBuf};
+
+use tokio_rustls::rustls::RootCertStore;
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
+use x509_parser::parse_x509_certificate;
+use x509_parser::x509::X509Version;
+
+use super::pem::Validity;
+use super::{Error, files};
+
+/// A certificate that the settings or the system name as trusted.
+#[derive(Debug)]
+pub struct Trusted {
+    /// Its file; empty unless it is from `ca_file` or `ca_path`.
+    pub path: PathBuf,
+    /// The certificate.
+    pub certificate: CertificateDer<'static>,
+    /// Its validity period.
+    pub validity: Validity,
+    /// Whether it may issue certificates.
+    pub is_ca: bool,
+}
+
+impl Trusted {
+    pub(super) fn parse(certificate: CertificateDer<'static>) -> Result<Self, String> {
+        RootCertStore::empty()
+            .add(certificate.clone())
+            .map_err(|error| error.to_string())?;
+        let (_, parsed) =
+            parse_x509_certificate(&certificate).map_err(|error| error.to_string())?;
+        Ok(Self {
+            path: PathBuf::new(),
+            certificate: certificate.clone(),
+            validity: Validity::of(&parsed),
+            // Version 1 has no extensions.
+            is_ca: parsed.is_ca() || parsed.version() == X509Version::V1,
+        })
+    }
+}
+
+/// The certificates in a file, or else in the files of a directory; empty only if neither is given.
+///
+/// # Errors
+/// The first file that cannot be read or parsed.
+pub fn load(file: Option<&Path>, directory: Option<&Path>) -> Result<Vec<Trusted>, Error> {
+    let paths = match (file, directory) {
+        (Some(file), _) => vec![file.to_owned()],
+        (None, Some(directory)) => files::files_of(directory)?,
+        (None, None) => Vec::new(),
+    };
+    let mut all = Vec::new();
+    for path in paths {
+        for certificate in files::certificates(&path)? {
+            let path = path.clone();
+            match Trusted::parse(certificate) {
+                Ok(one) => all.push(Trusted { path, ..one }),
+                Err(why) => {
+                    let what = "CA certificates";
+                    return Err(Error::Content { what, path, why });
+                }
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// The trust anchors for the certificate `shown`. A trusted one that is no CA vouches only for itself.
+pub fn roots_for(all: &[Trusted], shown: &CertificateDer<'_>, now: UnixTime) -> RootCertStore {
+    roots(all.iter().filter(|one| {
+        (one.is_ca || one.certificate == *shown) && now.as_secs().cast_signed() <= one.validity.ends
+    }))
+}
+
+/// The trust anchors of all these certificates, valid or not.
+pub fn roots<'a>(all: impl IntoIterator<Item = &'a Trusted>) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(
+        all.into_iter()
+            .map(|one| CertificateDer::from(&*one.certificate)),
+    );
+    roots
+}
