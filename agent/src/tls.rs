@@ -145,11 +145,12 @@ impl Tls {
         let server_name = ServerName::try_from(name.clone()).map_err(|_| Error::Name { name })?;
         let auto_encrypt = AutoEncrypt::new(&config.auto_encrypt);
         let lan = config.rpc_bind().ip();
-        let active = ActiveConfig::load(&config.tls, &auto_encrypt, config.server)?;
-        // No error: a single server works with such a certificate.
-        if let Some(defect) = &active.defect {
-            tracing::warn!(target: "agent", "{defect}");
-        }
+        let active = ActiveConfig::load(
+            &config.tls,
+            &auto_encrypt,
+            config.server.then_some(&server_name),
+        )?;
+        active.warn_of_defect();
         Ok(Self {
             active: ArcSwap::from_pointee(active),
             server_name,
@@ -168,14 +169,27 @@ impl Tls {
     /// Loads the files again with these settings, without activating them.
     ///
     /// # Errors
-    /// See [`Tls::load`]; and if a working certificate would be replaced by one that other agents refuse.
+    /// See [`Tls::load`].
     pub fn prepare(&self, settings: &config::Tls) -> Result<Prepared, Error> {
-        let new = ActiveConfig::load(settings, &self.auto_encrypt, self.is_server)?;
-        match (&new.defect, self.defect()) {
-            (Some(defect), None) => Err(Error::Setup(format!(
+        let server_name = self.is_server.then_some(&self.server_name);
+        ActiveConfig::load(settings, &self.auto_encrypt, server_name).map(Prepared)
+    }
+
+    /// Checks that a prepared configuration does not cut this agent off. `now` is in seconds since the Unix epoch.
+    ///
+    /// # Errors
+    /// If a working certificate would be replaced by one that other agents refuse.
+    pub fn check_replacement(&self, Prepared(new): &Prepared, now: i64) -> Result<(), Error> {
+        let old = self.active.load();
+        // A client's first certificate may be meant for HTTPS alone.
+        let works = (self.is_server || old.settings.rpc.has_certificate())
+            && old.defect.is_none()
+            && self.certificate_ends().is_none_or(|end| now <= end);
+        match &new.defect {
+            Some(defect) if works => Err(Error::Setup(format!(
                 "{defect}. Only a restart accepts these files"
             ))),
-            _ => Ok(Prepared(new)),
+            _ => Ok(()),
         }
     }
 
@@ -207,6 +221,7 @@ impl Tls {
     /// Activates a prepared configuration for new handshakes. Returns whether connections to servers must be replaced,
     /// because they were opened with other settings.
     pub fn activate(&self, Prepared(active): Prepared) -> bool {
+        active.warn_of_defect();
         let active = Arc::new(active);
         let before = self.active.swap(Arc::clone(&active));
         let has_removed = !includes(&active.authorities, &before.authorities);
@@ -392,7 +407,7 @@ impl ActiveConfig {
     fn load(
         settings: &config::Tls,
         auto_encrypt: &AutoEncrypt,
-        is_server: bool,
+        server_name: Option<&ServerName<'_>>,
     ) -> Result<Self, Error> {
         let AutoEncrypt { own, mesh } = auto_encrypt;
         let verify_name = settings.verify_server_hostname;
@@ -408,7 +423,7 @@ impl ActiveConfig {
             |verify_name, certificate| setup::outgoing(&settings.rpc, verify_name, certificate);
         Ok(Self {
             digest,
-            defect: defect::find(&settings.rpc, is_server),
+            defect: defect::find(settings, server_name),
             verifier: rpc_in.as_ref().and_then(|rpc| rpc.verifier.clone()),
             rpc_in: rpc_in.map(|rpc| rpc.config),
             rpc_out: match settings.rpc.verify_outgoing {
@@ -439,6 +454,13 @@ impl ActiveConfig {
             https_authorities: trusted(&settings.https),
             grpc_authorities: settings.grpc.iter().flat_map(trusted).collect(),
         })
+    }
+
+    /// A defect is no error, because a single server works with it.
+    fn warn_of_defect(&self) {
+        if let Some(defect) = &self.defect {
+            tracing::warn!(target: "agent", "{defect}");
+        }
     }
 
     /// Whether connections to servers are opened in the same way.

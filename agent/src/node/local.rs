@@ -57,6 +57,11 @@ impl Node {
     /// If its services, checks or certificates are invalid. The old ones stay in use.
     pub fn reload(&self, config: &Config) -> Result<(), ReloadError> {
         let tls = self.inner.tls.prepare(&config.tls)?;
+        // A single server connects to nobody.
+        if !self.is_server() || self.servers().len() > 1 || self.wan_members().len() > 1 {
+            let now = (self.inner.env.clock.unix_ms() / 1000).cast_signed();
+            self.inner.tls.check_replacement(&tls, now)?;
+        }
         let local = self.local();
         local.reload(&config.services, &config.checks)?;
         if self.inner.tls.activate(tls) {

@@ -97,14 +97,48 @@ fn reload_refuses_a_certificate_without_a_usage_that_the_agent_needs() {
         let [old, new] =
             ["server", "renewed"].map(|name| files.config_with("ca", name, settings, role));
         assert_eq!(
-            Tls::load(&old).unwrap().prepare(&new.tls).is_err(),
+            refuses_reload(&old, &new, 0),
             is_refused,
             "{role} {settings}"
         );
         // An agent that has started with it can still reload other settings.
         let started = Tls::load(&new).unwrap();
         assert_eq!(started.defect().is_some(), is_refused);
-        assert!(started.prepare(&new.tls).is_ok());
+        assert!(!refuses_reload(&new, &new, 0));
+    }
+}
+
+fn refuses_reload(old: &Config, new: &Config, now: i64) -> bool {
+    let tls = Tls::load(old).unwrap();
+    tls.check_replacement(&tls.prepare(&new.tls).unwrap(), now)
+        .is_err()
+}
+
+#[test]
+fn reload_keeps_a_working_certificate_instead_of_one_that_servers_refuse() {
+    let files = Files::new();
+    files.trust("expired", |params| {
+        params.not_after = rcgen::date_time_ymd(2001, 1, 1)
+    });
+    let by_name = "server = true verify_server_hostname = true";
+    for (old, new, role, is_refused) in [
+        ("server", "server", by_name, false),
+        ("server", "client", by_name, true),
+        ("server", "client", "server = true", false),
+        ("server", "stranger", "server = true", true),
+        ("client", "stranger", "", false),
+        ("client", "expired", "", true),
+        ("", "expired", "", false),
+    ] {
+        let [before, after] =
+            [old, new].map(|name| files.config_with("ca", name, "verify_outgoing = true", role));
+        assert_eq!(
+            refuses_reload(&before, &after, 0),
+            is_refused,
+            "{old} to {new}: {role}"
+        );
+        // Once the old one has expired, each step of a repair is accepted.
+        assert!(!refuses_reload(&before, &after, i64::MAX));
     }
 }
 
