@@ -170,6 +170,11 @@ impl Authorizer {
             Some(format!(
                 "this datacenter uses the ACLs of the primary datacenter {primary:?}: change them there. Local tokens and auth methods need acl.enable_token_replication"
             ))
+        } else if self.asks_primary(acl) {
+            // With a local token stored, the tokens of the primary datacenter would no longer be fetched.
+            Some(format!(
+                "the tokens of the primary datacenter {primary:?} are not replicated yet: see /v1/acl/replication, and check acl.tokens.replication"
+            ))
         } else {
             None
         }
@@ -182,6 +187,11 @@ impl Authorizer {
     /// Whether tokens are resolved in the primary datacenter. A secondary that has tokens of its own keeps them.
     pub(in crate::node) fn resolves_in_primary(&self, acl: &Acl) -> bool {
         self.replication == AclReplication::Policies && !acl.is_in_use()
+    }
+
+    /// Whether tokens are fetched from the primary datacenter: with token replication, until the first ones have arrived.
+    fn asks_primary(&self, acl: &Acl) -> bool {
+        self.replication != AclReplication::None && !acl.is_in_use()
     }
 
     fn forget_reset_index(&self) {
@@ -563,7 +573,7 @@ impl Server {
         let (Some(authorizer), Caller::Token(secret)) = (&self.authorizer, caller) else {
             return Ok(None);
         };
-        if authorizer.resolves_in_primary(store.acl()) {
+        if authorizer.uses_fetched_token(store, secret) {
             return authorizer.primary_holder(store, secret).map(Some);
         }
         let now_ms = authorizer.env.clock.unix_ms();
@@ -592,7 +602,7 @@ impl Server {
             }
         }
         let store = self.shared.load();
-        if authorizer.resolves_in_primary(store.acl()) {
+        if authorizer.uses_fetched_token(&store, secret) {
             let granted = authorizer.primary_rules(&store, secret);
             return granted.map(Answer::TokenRules);
         }

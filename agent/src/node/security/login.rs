@@ -193,12 +193,16 @@ impl Server {
         if accessor == ANONYMOUS_ACCESSOR {
             return Err(none());
         }
-        let token = self.shared.load().acl().token(&accessor).ok_or_else(none)?;
-        if !token.local && node.inner.config.copies_tokens() {
+        let token = self.shared.load().acl().token(&accessor);
+        let is_of_primary = match &token {
+            Some(token) => !token.local && node.inner.config.copies_tokens(),
+            None => node.inner.config.is_secondary(),
+        };
+        if is_of_primary {
             let primary = node.for_datacenter(&node.inner.config.primary_datacenter);
             return Box::pin(primary.call_leader(Request::Logout)).await;
         }
-        if token.auth_method.is_empty() {
+        if token.ok_or_else(none)?.auth_method.is_empty() {
             return Err(Error::Denied(
                 "Permission denied: token wasn't created via login".to_owned(),
             ));

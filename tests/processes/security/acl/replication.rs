@@ -542,7 +542,7 @@ fn bad_news_overtakes_a_write_that_waits_for_a_silent_primary() {
 
 #[test]
 fn a_secondary_revives_no_token_at_a_restore_and_refuses_a_bootstrap_after_its_promotion() {
-    let mut both = Datacenters::of_servers("enable_token_replication = true");
+    let both = Datacenters::of_servers("enable_token_replication = true");
     let token = both.create("token", &json!({}));
     let token = format!("/v1/acl/token/{}", text(&token, "AccessorID"));
     both.wait_for_status(&token, 200);
@@ -555,7 +555,49 @@ fn a_secondary_revives_no_token_at_a_restore_and_refuses_a_bootstrap_after_its_p
     both.wait_for_status(&token, 403);
     // After a minute, the leader compares all rows anyway.
     assert!(since.elapsed() < Duration::from_secs(50));
+    promote_and_bootstrap(both);
+}
 
+#[test]
+fn a_secondary_without_acl_objects_forwards_a_logout_and_refuses_a_bootstrap_after_its_promotion() {
+    let both = Datacenters::of_servers("");
+    let (primary, issuer) = (both.primary(), Issuer::new("a"));
+    create_jwt_method(&primary, &issuer, &json!({ "TokenLocality": "global" }));
+    let token = secret(&log_in(&primary, "ci", &issuer.bearer("web", &json!({}))));
+    assert_eq!(is_200(&log_out(&both.secondary(), &token)), Ok(()));
+    assert_eq!(read_self(&primary, &token).status, 403);
+    eventually("the first replication", || {
+        let status = json_of(&get(&both.secondary(), "/v1/acl/replication", ""));
+        let has_run = !text(&status, "LastSuccess").starts_with("0001");
+        has_run.then_some(()).ok_or(status.to_string())
+    });
+    promote_and_bootstrap(both);
+}
+
+#[test]
+fn a_token_of_the_primary_sets_the_replication_token_of_a_new_secondary() {
+    let (mut dc1, mut dc2) = (Cluster::new(), Cluster::new());
+    start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
+    start(&mut dc2, "A", "dc2", "enable_token_replication = true");
+    dc1["A"].wait_for_token(MANAGEMENT_TOKEN);
+    let both = Datacenters::joined(dc1, dc2);
+    let send = |path: &str, body: Value| put(&both.secondary(), path, MANAGEMENT_TOKEN, &body);
+    eventually("the token is fetched", || {
+        is_200(&send("/v1/kv/a", json!(1)))
+    });
+    let local = send("/v1/acl/token", json!({"Local": true})).text();
+    assert!(local.contains("not replicated yet"), "{local}");
+    let set = send(
+        "/v1/agent/token/replication",
+        json!({"Token": MANAGEMENT_TOKEN}),
+    );
+    assert_eq!(is_200(&set), Ok(()));
+    both.wait_for_replication();
+}
+
+/// Makes `dc2` the primary datacenter, whose bootstrap must need the reset index.
+fn promote_and_bootstrap(mut both: Datacenters) {
+    let secondary = both.secondary();
     both.dc1["A"].kill();
     both.dc2["A"].kill();
     both.dc2["A"].start(&["-server", "-datacenter=dc2", "-hcl=acl { enabled = true }"]);

@@ -10,7 +10,8 @@ use crate::node::{Error, Node, ReadOptions, Reply, Server};
 use crate::rpc::{Answer as RpcAnswer, Request};
 use agent_acl::replication::{ReplicationStatus, Rows, steps};
 use agent_state::{
-    AclAnswer, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Query, TokenFilter,
+    AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Query,
+    TokenFilter,
 };
 
 use std::sync::Arc;
@@ -78,6 +79,15 @@ async fn replicate_acl(
     };
     let index = primary.read(Query::Acl(AclQuery::Grants), options).await?;
     let index = index.index;
+    // Tables that were never written have the index 1.
+    if index > 1 && server.shared.load().acl().reset_index() == 0 {
+        // Without any stored row, anybody could bootstrap this datacenter after its promotion.
+        let step = AclCommand::set_token(Box::new(AclToken::anonymous()), 0);
+        apply_all(std::iter::once(Command::Acl(step)), |command| {
+            node.propose(command)
+        })
+        .await?;
+    }
     let ask = async |query| {
         primary
             .read(Query::Acl(query), ReadOptions::default())

@@ -1,4 +1,4 @@
-//! Tokens of the primary datacenter, on the servers of a secondary one that replicates only policies and roles.
+//! Tokens of the primary datacenter, on the servers of a secondary one that stores no tokens.
 //!
 //! Permission checks do not wait. So each request first calls [`Node::fetch_primary_token`], which fills the cache that
 //! the checks read.
@@ -192,6 +192,24 @@ impl PrimaryTokens {
 }
 
 impl Authorizer {
+    /// Whether the cache decides on this secret. Before the first replication of tokens, only a usable entry does.
+    pub(super) fn uses_fetched_token(&self, store: &Store, secret: &str) -> bool {
+        let acl = store.acl();
+        let is_usable = |entry: &Entry| match &entry.fetched {
+            Fetched::Found(token, links) => {
+                not_replicated(acl, token, links.required(store)).is_none()
+            }
+            Fetched::Missing | Fetched::Failed(_) => false,
+        };
+        self.resolves_in_primary(acl)
+            || (self.asks_primary(acl)
+                && self
+                    .primary_tokens
+                    .entries()
+                    .get(secret)
+                    .is_some_and(is_usable))
+    }
+
     /// The permissions of a cached token of the primary datacenter.
     pub(super) fn primary_holder(
         &self,
@@ -299,7 +317,7 @@ impl Node {
         };
         let authorizer = server.authorizer.as_ref()?;
         let is_used =
-            authorizer.is_secondary() && authorizer.resolves_in_primary(server.shared.load().acl());
+            authorizer.is_secondary() && authorizer.asks_primary(server.shared.load().acl());
         is_used.then_some((&authorizer.primary_tokens, secret))
     }
 

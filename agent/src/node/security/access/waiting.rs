@@ -44,7 +44,7 @@ impl Server {
         let (Some(authorizer), Caller::Token(secret)) = (&self.authorizer, caller) else {
             return None;
         };
-        let is_remote = authorizer.resolves_in_primary(acl);
+        let is_remote = authorizer.asks_primary(acl);
         is_remote.then(|| authorizer.primary_tokens.recheck_time(secret))
     }
 
