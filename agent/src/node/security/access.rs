@@ -35,7 +35,7 @@ use agent_state::{
 use agent_types::Secret;
 use primary::PrimaryTokens;
 
-/// Most tokens in a client's cache. When there are more, the cache is cleared.
+/// Most tokens in a client's cache.
 const CACHED_TOKENS_MAX: usize = 4096;
 
 /// Longest secret that is remembered as unknown. Anybody can send one, and real ones have 36 bytes.
@@ -242,6 +242,14 @@ impl TokenCache {
         known.get(secret).cloned()
     }
 
+    /// Starts the time to live of an entry again.
+    fn extend(&self, secret: &str) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(token) = known.get_mut(secret) {
+            token.since = Instant::now();
+        }
+    }
+
     pub(in crate::node) fn keep(&self, secret: &str, holder: Option<SharedResolvedToken>) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if holder.is_none() && secret.len() > UNKNOWN_SECRET_BYTES_MAX {
@@ -249,7 +257,11 @@ impl TokenCache {
             return;
         }
         if known.len() >= CACHED_TOKENS_MAX {
-            known.clear();
+            // Anybody can send unknown secrets, and an outage needs the valid ones.
+            known.retain(|_, token| token.holder.is_some());
+            if known.len() >= CACHED_TOKENS_MAX * 3 / 4 {
+                known.clear();
+            }
         }
         let since = Instant::now();
         known.insert(secret.into(), CachedToken { since, holder });
@@ -463,7 +475,7 @@ impl Node {
             Some(known) if is_fresh(&known) => found_or_denied(known.holder),
             // Use the expired entry now, and refresh it in the background.
             Some(known) if acl.down_policy == DownPolicy::AsyncCache => {
-                self.inner.token_cache.keep(secret, known.holder.clone());
+                self.inner.token_cache.extend(secret);
                 let (node, secret) = (self.with_caller(Caller::Agent), secret.clone());
                 tokio::spawn(async move {
                     // The result is stored in the cache. After a failure the old entry stays in use.
@@ -472,7 +484,13 @@ impl Node {
                 found_or_denied(known.holder)
             }
             known => match self.fetch_token_rules(secret).await {
-                Err(error) if !is_response(&error) => self.without_servers(known, error),
+                Err(error) if !is_response(&error) => {
+                    // Otherwise every request of an outage would wait for the servers.
+                    if acl.down_policy == DownPolicy::ExtendCache {
+                        self.inner.token_cache.extend(secret);
+                    }
+                    self.without_servers(known, error)
+                }
                 resolved => resolved,
             },
         }
@@ -819,5 +837,16 @@ mod tests {
             cache.keep(&secret, None);
             assert_eq!(cache.find(&secret).is_some(), is_kept);
         }
+    }
+
+    #[test]
+    fn unknown_secrets_displace_no_valid_token() {
+        let cache = TokenCache::default();
+        let valid = ResolvedToken::new(&allow_all_rules(), DefaultPolicy::Deny, false).unwrap();
+        cache.keep("valid", Some(Arc::new(valid)));
+        for number in 0..=CACHED_TOKENS_MAX {
+            cache.keep(&number.to_string(), None);
+        }
+        assert!(cache.find("valid").is_some() && cache.find("0").is_none());
     }
 }
