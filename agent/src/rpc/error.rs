@@ -67,7 +67,33 @@ pub enum Error {
 const ACL_DISABLED: &str =
     "ACLs are disabled on this server, but enabled on the agent that asked it to resolve a token";
 
+/// The texts by which the wire tells refused logins apart. Older agents know no variants for them.
+const UNKNOWN_AUTH_METHOD: &str = "ACL not found: auth method ";
+const BEARER_REJECTED: &str = " rejected the bearer token: ";
+
 impl Error {
+    /// The error of a login with an auth method that does not exist.
+    pub(crate) fn unknown_auth_method(name: &str) -> Self {
+        Self::Denied(format!("{UNKNOWN_AUTH_METHOD}{name:?} not found"))
+    }
+
+    /// Whether the auth method of a login does not exist.
+    pub(crate) fn is_unknown_auth_method(&self) -> bool {
+        matches!(self, Self::Denied(why) if why.starts_with(UNKNOWN_AUTH_METHOD))
+    }
+
+    /// The error of a login whose bearer token proves no identity.
+    pub(crate) fn bearer_rejected(method: &str, why: &str) -> Self {
+        Self::Denied(format!(
+            "Permission denied: auth method {method:?}{BEARER_REJECTED}{why}"
+        ))
+    }
+
+    /// Whether the bearer token of a login proves no identity.
+    pub(crate) fn is_bearer_rejected(&self) -> bool {
+        matches!(self, Self::Denied(why) if why.contains(BEARER_REJECTED))
+    }
+
     /// The error of a server without ACLs that is asked to resolve a token.
     pub(crate) fn acl_disabled() -> Self {
         Self::Refused(ACL_DISABLED.to_owned())

@@ -97,25 +97,34 @@ fn add(
             .role_named(&name)
             .into_iter()
             .for_each(|role| once(&mut bound.roles, role.id)),
-        "templated-policy" => once(&mut grants.templated_policies, templated(rule, identity)?),
+        "templated-policy" => templated(rule, identity)?
+            .into_iter()
+            .for_each(|policy| once(&mut grants.templated_policies, policy)),
         other => return Err(format!("BindType {other:?} is unknown to this version")),
     }
     Ok(())
 }
 
-fn templated(rule: &AclBindingRule, identity: &Identity) -> Result<TemplatedPolicy, String> {
+/// `None` if the identity lacks the claim for the variable.
+fn templated(
+    rule: &AclBindingRule,
+    identity: &Identity,
+) -> Result<Option<TemplatedPolicy>, String> {
     let template_name = rule.bind_name.clone();
     let Some(template) = template(&template_name) else {
         return Err(format!("no such templated policy {template_name:?}"));
     };
     let variable = rule.bind_vars.get("name").map_or("", String::as_str);
     let name = Interpolation::parse(variable)?.render(&identity.variables)?;
+    if name.is_empty() && !variable.is_empty() && template.is_named() {
+        return Ok(None);
+    }
     template.render(&name).map_err(|error| error.to_string())?;
-    Ok(TemplatedPolicy {
+    Ok(Some(TemplatedPolicy {
         template_name,
         name,
         datacenters: Vec::new(),
-    })
+    }))
 }
 
 fn once<T: PartialEq>(list: &mut Vec<T>, new: T) {

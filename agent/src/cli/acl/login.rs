@@ -102,7 +102,13 @@ async fn exchange(
 fn write(file: &str, secret: &str) -> std::io::Result<()> {
     use std::fs::Permissions;
     use std::io::Write as _;
-    use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+    use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+    if let Some(directory) = std::path::Path::new(file).parent() {
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o755)
+            .create(directory)?;
+    }
     let mut file = std::fs::OpenOptions::new()
         .write(true)
         .create(true)

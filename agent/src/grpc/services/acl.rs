@@ -65,7 +65,9 @@ pub(crate) async fn login(node: &Node, request: LoginRequest) -> Result<LoginRes
     if let Some(why) = login.invalid() {
         return Err(Status::invalid_argument(why));
     }
-    let token = target.login(login).await.map_err(login_status)?.token;
+    let method = login.method.clone();
+    let done = target.login(login).await;
+    let token = done.map_err(|error| login_status(error, &method))?.token;
     if request.datacenter.is_empty() || request.datacenter == node.config().datacenter {
         wait_until_applied(node, &token).await;
     }
@@ -97,15 +99,13 @@ fn in_datacenter(node: &Node, datacenter: &str) -> Result<Node, Status> {
     }
 }
 
-/// The leader may run an older release, so its refusals differ only in their texts.
-fn login_status(error: Error) -> Status {
-    match error {
-        Error::Denied(why) => match why.strip_prefix("ACL not found: ") {
-            Some(unknown_method) => Status::invalid_argument(unknown_method),
-            None if why.contains("rejected the bearer token") => Status::unauthenticated(why),
-            None => Status::permission_denied(why),
-        },
-        other => other.into(),
+fn login_status(error: Error, method: &str) -> Status {
+    if error.is_unknown_auth_method() {
+        Status::invalid_argument(format!("auth method {method:?} not found"))
+    } else if error.is_bearer_rejected() {
+        Status::unauthenticated(error.to_string())
+    } else {
+        error.into()
     }
 }
 

@@ -91,7 +91,7 @@ impl Server {
         self.up_to_date(deadline).await?;
         let method = method(&self.shared.load(), &login.method)?;
         let settings = settings(&method)?;
-        let found = self.identity(&settings, &login.bearer.0, node, deadline);
+        let found = self.identity(&settings, login.bearer.0.trim(), node, deadline);
         let identity = within(deadline, found).await;
         let identity = identity.map_err(|why| refused(&method, &why))?;
         self.create_token(login, &method, &identity, node, deadline)
@@ -268,7 +268,7 @@ impl Logins {
 
 fn method(store: &Store, name: &str) -> Result<Arc<AclMethod>, Error> {
     let found = store.acl().method_named(name).cloned();
-    found.ok_or_else(|| Error::Denied(format!("ACL not found: auth method {name:?} not found")))
+    found.ok_or_else(|| Error::unknown_auth_method(name))
 }
 
 fn method_index(store: &Store, name: &str) -> Option<u64> {
@@ -301,11 +301,10 @@ fn refused(method: &AclMethod, why: &str) -> Error {
     // The reason may quote input of an unauthenticated client.
     let why: String = why.chars().take(REASON_CHARS_MAX).collect();
     tracing::info!(target: "acl", "login refused: auth_method={name} error={why}");
-    let does = match method.kind.as_str() {
-        "oidc" => "rejected the login",
-        _ => "rejected the bearer token",
-    };
-    Error::Denied(format!(
-        "Permission denied: auth method {name:?} {does}: {why}"
-    ))
+    match method.kind.as_str() {
+        "oidc" => Error::Denied(format!(
+            "Permission denied: auth method {name:?} rejected the login: {why}"
+        )),
+        _ => Error::bearer_rejected(name, &why),
+    }
 }

@@ -409,8 +409,13 @@ fn login_writes_a_token_to_a_file_and_logout_deletes_it() {
     let (http, issuer) = (server.http(), Issuer::new("a"));
     create_jwt_method(&http, &issuer, &json!({}));
     let address = format!("-http-addr={}", http.address);
-    let (bearer, sink) = (server.cluster.path("bearer"), server.cluster.path("sink"));
-    fs::write(&bearer, issuer.bearer("web", &json!({})) + "\n").expect("room");
+    let (bearer, sink) = (
+        server.cluster.path("bearer"),
+        server.cluster.path("new/sink"),
+    );
+    let with_line_end = issuer.bearer("web", &json!({})) + "\n";
+    assert_eq!(log_in(&http, "ci", &with_line_end).status, 200);
+    fs::write(&bearer, with_line_end).expect("room");
     let from = format!("-bearer-token-file={}", bearer.display());
     let to = format!("-token-sink-file={}", sink.display());
     let login = |method: &str, more: &[&str]| {

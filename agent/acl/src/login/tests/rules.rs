@@ -146,6 +146,7 @@ fn missing_roles_are_skipped_and_invalid_names_are_refused() {
     assert!(why.contains("the identity has no value.team"), "{why}");
     let bed = Bed::new().rule("", "templated-policy", "builtin/service");
     assert!(bed.gives(&identity("a b", &[])).is_err());
+    assert!(bed.gives(&identity("", &[])).unwrap().is_empty());
 }
 
 #[test]

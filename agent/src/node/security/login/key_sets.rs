@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -18,6 +18,9 @@ const STALE_TIME_MAX: Duration = Duration::from_secs(3600);
 
 /// Shortest time between two fetches, successful or not: any client can cause one by naming an unknown key.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
+
+/// Longest wait for the refresh of a set that is still usable. The rest of the login needs time too.
+const REFRESH_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Most cached sets. When there are more, the cache is cleared, which costs one fetch per set.
 const CACHED_MAX: usize = 64;
@@ -39,7 +42,14 @@ pub(super) enum Wanted<'a> {
 }
 
 #[derive(Default)]
-pub(super) struct KeySets(Mutex<HashMap<Remote, Arc<tokio::sync::Mutex<CachedKeySet>>>>);
+pub(super) struct KeySets(Mutex<HashMap<Remote, Arc<Entry>>>);
+
+#[derive(Default)]
+struct Entry {
+    cached: Mutex<CachedKeySet>,
+    /// Held during a fetch. A login that the cache can serve does not take it.
+    fetching: tokio::sync::Mutex<()>,
+}
 
 /// Cache entry of one key set.
 #[derive(Default)]
@@ -61,29 +71,52 @@ impl KeySets {
         F: Future<Output = Result<KeySet, String>>,
     {
         let entry = self.entry(remote);
-        let mut entry = entry.lock().await;
-        if let Some(answer) = entry.answer_from_cache(wanted, Instant::now()) {
+        let from_cache = || entry.cached().answer_from_cache(wanted, Instant::now());
+        if let Some(answer) = from_cache() {
             return answer;
         }
-        let fetched = fetch().await;
-        let now = Instant::now();
-        entry.last_fetch = Some((now, fetched.as_ref().err().cloned()));
-        match fetched {
-            Ok(set) => {
-                let set = Arc::new(set);
-                entry.set = Some((now, set.clone()));
-                Ok(set)
+        let refresh = async {
+            let _one = entry.fetching.lock().await;
+            if let Some(answer) = from_cache() {
+                return answer;
             }
-            Err(why) => entry.usable(now).ok_or(why),
+            entry.keep(fetch().await)
+        };
+        let has_fallback =
+            matches!(wanted, Wanted::Any) && entry.cached().usable(Instant::now()).is_some();
+        if !has_fallback {
+            return refresh.await;
         }
+        let refreshed = tokio::time::timeout(REFRESH_WAIT_MAX, refresh).await;
+        refreshed.unwrap_or_else(|_| entry.keep(Err("its issuer does not respond".to_owned())))
     }
 
-    fn entry(&self, remote: &Remote) -> Arc<tokio::sync::Mutex<CachedKeySet>> {
+    fn entry(&self, remote: &Remote) -> Arc<Entry> {
         let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.len() >= CACHED_MAX && !cached.contains_key(remote) {
             cached.clear();
         }
         cached.entry(remote.clone()).or_default().clone()
+    }
+}
+
+impl Entry {
+    fn cached(&self) -> MutexGuard<'_, CachedKeySet> {
+        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the result of a fetch, and returns the set to use.
+    fn keep(&self, fetched: Result<KeySet, String>) -> Result<Arc<KeySet>, String> {
+        let (mut cached, now) = (self.cached(), Instant::now());
+        cached.last_fetch = Some((now, fetched.as_ref().err().cloned()));
+        match fetched {
+            Ok(set) => {
+                let set = Arc::new(set);
+                cached.set = Some((now, set.clone()));
+                Ok(set)
+            }
+            Err(why) => cached.usable(now).ok_or(why),
+        }
     }
 }
 
@@ -218,5 +251,29 @@ mod tests {
             fixture.sets.entry(&at(&format!("x{number}")));
         }
         assert!(fixture.sets.0.lock().unwrap().len() <= CACHED_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_issuer_stops_no_login_with_a_cached_key() {
+        let (fixture, remote) = (Fixture::new(), at("x"));
+        let set = fixture.find(Wanted::Any, true).await.unwrap();
+        for (age, wait) in [
+            (RETRY_PAUSE, Duration::ZERO),
+            (FRESH_TIME, REFRESH_WAIT_MAX),
+        ] {
+            tokio::time::advance(age).await;
+            let unknown_key =
+                fixture
+                    .sets
+                    .find(&remote, Wanted::NewerThan(&set), std::future::pending);
+            let known_key = fixture
+                .sets
+                .find(&remote, Wanted::Any, std::future::pending);
+            tokio::select! {
+                biased;
+                _ = unknown_key => unreachable!(),
+                found = tokio::time::timeout(wait, known_key) => assert!(found.unwrap().is_ok()),
+            }
+        }
     }
 }
