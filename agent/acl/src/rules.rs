@@ -253,7 +253,7 @@ fn one(
     };
     add(resource, policy);
     match (resource, intentions) {
-        (_, Some(grant)) => add(Resource::Intention, grant),
+        (Resource::Service, Some(grant)) => add(Resource::Intention, grant),
         // Who may see a service may see who may talk to it.
         (Resource::Service, None) => add(Resource::Intention, policy.map(|_| Access::Read)),
         _ => {}

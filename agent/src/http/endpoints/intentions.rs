@@ -148,7 +148,9 @@ fn unknown() -> Error {
 
 async fn show_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
-    let (found, headers) = list(server, &request.params).await?;
+    let (kind, name) = (intentions::KIND.to_owned(), destination.to_owned());
+    let (found, headers) =
+        read_intentions(server, &request.params, Query::Entry { kind, name }).await?;
     let exact = |one: &&Intention| one.is_between(source, destination);
     let found = found.iter().find(exact).ok_or_else(unknown)?;
     Ok(headers.add_to(server.json(&request.params, &found.show())))

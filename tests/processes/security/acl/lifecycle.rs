@@ -128,3 +128,34 @@ fn a_reload_keeps_a_token_from_the_api_and_names_the_key_that_it_does_not_use() 
         assert_eq!(reloaded(), of_file);
     }
 }
+
+#[test]
+fn a_bootstrap_secret_keeps_its_case_and_its_token_can_give_up_its_permissions() {
+    let (server, secret) = (AclServer::with(""), MANAGEMENT_TOKEN.to_uppercase());
+    let token = eventually("the bootstrap", || {
+        let reply = server.send(
+            "",
+            "PUT",
+            "acl/bootstrap",
+            &json!({"BootstrapSecret": secret}),
+        );
+        (reply.status == 200)
+            .then(|| reply.json())
+            .ok_or(reply.text())
+    });
+    let path = format!("acl/token/{}", token["AccessorID"].as_str().expect("an ID"));
+    let update = || server.send(&secret, "PUT", &path, &json!({})).status;
+    assert_eq!([update(), update()], [200, 403]);
+}
+
+#[test]
+fn an_identity_rule_gives_no_access_to_an_intention_which_is_denied_and_not_missing() {
+    let server = AclServer::new();
+    let rules = r#"identity_prefix "" { policy = "write" intentions = "write" }"#;
+    let token = server.token("identities", rules);
+    let path = "connect/intentions/exact?source=api&destination=web";
+    server.manage("PUT", path, &json!({"Action": "deny"}));
+    for method in ["GET", "DELETE"] {
+        assert_eq!(server.send(&token.secret, method, path, &Null).status, 403);
+    }
+}

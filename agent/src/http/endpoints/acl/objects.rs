@@ -20,7 +20,7 @@ use agent_state::{AclAnswer, AclCommand, AclQuery};
 const TRIES: u32 = 8;
 
 /// A type of ACL object: token, policy, role, auth method or binding rule.
-pub(super) trait AclObject: Sized {
+pub(super) trait AclObject: Clone {
     /// The type's name in error messages.
     const NOUN: &'static str;
 
@@ -40,6 +40,11 @@ pub(super) trait AclObject: Sized {
     /// The objects in an answer; `None` if it contains another type.
     fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)>;
     fn set(row: Box<Self>, cas: u64) -> AclCommand;
+
+    /// The IDs of the policies and roles that it links to.
+    fn links(&self) -> Vec<Uuid> {
+        Vec::new()
+    }
 
     /// Removes the links to deleted objects that `stored` has too. `names` are those of its other links.
     fn drop_dead_links(&mut self, _stored: &Self, _names: &Names) {}
@@ -134,12 +139,25 @@ pub(super) async fn write<K: AclObject, A: Api>(
     row: K,
     cas: u64,
 ) -> Result<Option<Response>, Error> {
-    let key = row.key();
-    if !change(server, K::set(Box::new(row), cas)).await? {
+    if !change(server, K::set(Box::new(row.clone()), cas)).await? {
         return Ok(None);
     }
-    let (row, names) = find::<K, A>(server, key).await?;
+    let (row, names) = read_back(server, row).await;
     Ok(Some(server.json(&request.params, &row.view(&names))))
+}
+
+/// Reads an object that was just written, for its indexes and the names of its links. The write stays a success without
+/// them: it may have taken the caller's own permission, and the response may have the only copy of a secret.
+pub(super) async fn read_back<K: AclObject, A: Api>(server: &Server<A>, row: K) -> (Arc<K>, Names) {
+    let key = row.key();
+    find::<K, A>(server, key).await.unwrap_or_else(|_| {
+        let names: Names = row
+            .links()
+            .into_iter()
+            .map(|id| (id, String::new()))
+            .collect();
+        (Arc::new(row), names)
+    })
 }
 
 /// Replaces an object by the result of `make`, and responds with it.

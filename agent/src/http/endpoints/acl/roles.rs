@@ -77,6 +77,10 @@ impl AclObject for AclRole {
         AclCommand::SetRole { role, cas }
     }
 
+    fn links(&self) -> Vec<Uuid> {
+        self.grants.policies.clone()
+    }
+
     fn drop_dead_links(&mut self, stored: &Self, names: &Names) {
         objects::drop_dead(&mut self.grants.policies, &stored.grants.policies, names);
     }

@@ -110,6 +110,10 @@ impl AclObject for AclToken {
         AclCommand::set_token(token, cas)
     }
 
+    fn links(&self) -> Vec<Uuid> {
+        [&self.grants.policies[..], &self.roles[..]].concat()
+    }
+
     fn drop_dead_links(&mut self, stored: &Self, names: &Names) {
         objects::drop_dead(&mut self.grants.policies, &stored.grants.policies, names);
         objects::drop_dead(&mut self.roles, &stored.roles, names);
@@ -224,12 +228,13 @@ pub(super) async fn bootstrap<A: Api>(
         false => json::decode_strict(&body, IGNORED_FIELDS)?,
     };
     let secret = match bootstrapsecret.as_str() {
-        "" => server.random().uuid(),
-        text => parse_id(text, "BootstrapSecret")?,
+        "" => server.random().uuid().to_string(),
+        // Secrets are compared as text, and some tools print UUIDs in capitals.
+        text => parse_id(text, "BootstrapSecret").map(|_| text.to_owned())?,
     };
     let token = AclToken {
         accessor: server.random().uuid(),
-        secret: secret.to_string(),
+        secret,
         description: "Bootstrap Token (Global Management)".to_owned(),
         grants: AclGrants {
             policies: vec![GLOBAL_MANAGEMENT],
@@ -247,7 +252,7 @@ pub(super) async fn bootstrap<A: Api>(
         return Err(changed_again());
     }
     let server = server.with_token(&token.secret);
-    let (row, names) = objects::find::<AclToken, A>(&server, token.accessor).await?;
+    let (row, names) = objects::read_back(&server, token).await;
     let view = TokenView {
         id: Some(&row.secret),
         ..TokenView::of(&row, &names)
