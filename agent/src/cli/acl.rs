@@ -455,14 +455,14 @@ impl<'a> Call<'a> {
 }
 
 /// Sets a token that the agent uses for its own requests. TYPE is agent, default, dns, config_file_service_registration,
-/// replication or agent_recovery.
+/// replication or recovery.
 #[derive(Parser)]
 struct SetAgentTokenFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
     _server: IgnoredServerFlags,
-    /// Type and secret ID of the token
+    /// Type and secret ID of the token; `@FILE` reads the secret ID from a file, and `-` from standard input
     #[arg(value_name = "TYPE_AND_SECRET")]
     words: Vec<String>,
 }
@@ -470,7 +470,7 @@ struct SetAgentTokenFlags {
 async fn set_agent_token(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let flags: SetAgentTokenFlags = ignored::parse("acl set-agent-token", args, io)?;
     let (kind, secret) = match &flags.words[..] {
-        [kind, secret] => (kind, secret.trim()),
+        [kind, secret] => (kind.as_str(), content(secret, io)?),
         _ => {
             return Err(Failure::Usage(
                 "Expected two arguments: the type of the token and its secret ID".into(),
@@ -479,9 +479,13 @@ async fn set_agent_token(args: &[String], io: &mut Io<'_>) -> CommandResult {
     };
     let server = ServerFlags::default();
     let call = Call::new(&flags.api, &server, io)?;
-    let path = format!("/v1/agent/token/{}", escape_path(kind));
+    let name = match kind {
+        "recovery" => "agent_recovery",
+        kind => kind,
+    };
+    let path = format!("/v1/agent/token/{}", escape_path(name));
     let failed = format!("Error setting the token {kind:?}");
-    call.put(&path, &json!({ "Token": secret }), &failed)
+    call.put(&path, &json!({ "Token": secret.trim() }), &failed)
         .await?;
     writeln!(io.out, "ACL token {kind:?} set successfully")?;
     Ok(0)

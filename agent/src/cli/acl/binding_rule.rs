@@ -59,7 +59,7 @@ struct Flags {
     /// Filter expression on the attributes of an identity, such as 'serviceaccount.namespace == web' [default: all]
     #[arg(long)]
     selector: Option<String>,
-    /// What to bind to the token: service, node, role, policy or templated-policy
+    /// What to bind to the token: service, node, role, policy or templated-policy [default: service]
     #[arg(long)]
     bind_type: Option<String>,
     /// Name of the bound service, node, role or policy; ${...} inserts an attribute of the identity
@@ -85,6 +85,7 @@ impl Flags {
                 row.insert(key.to_owned(), json!(value));
             }
         }
+        row.entry("BindType").or_insert(json!("service"));
         for pair in &self.bind_vars {
             match pair.split_once('=') {
                 Some((key, value)) if key.eq_ignore_ascii_case("name") => {

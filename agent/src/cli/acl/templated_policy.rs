@@ -157,19 +157,18 @@ pub(super) fn from_file(file: &str, io: &mut Io<'_>) -> Result<Vec<Value>, Failu
     };
     let mut all = Vec::new();
     for (name, variables) in blocks.iter().filter_map(Value::as_object).flatten() {
-        let variables = match variables {
-            Value::Array(list) => list.first().cloned().unwrap_or_default(),
-            other => other.clone(),
+        let uses = match variables {
+            Value::Array(list) if !list.is_empty() => list.as_slice(),
+            other => std::slice::from_ref(other),
         };
-        let given = variables.as_object().into_iter().flatten();
-        let name_given = given
-            .into_iter()
-            .find(|(key, _)| key.eq_ignore_ascii_case("name"));
-        let mut one = json!({ "TemplateName": name });
-        if let Some((_, value)) = name_given {
-            one["TemplateVariables"] = json!({ "Name": value });
+        for variables in uses {
+            let mut given = variables.as_object().into_iter().flatten();
+            let mut one = json!({ "TemplateName": name });
+            if let Some((_, value)) = given.find(|(key, _)| key.eq_ignore_ascii_case("name")) {
+                one["TemplateVariables"] = json!({ "Name": value });
+            }
+            all.push(one);
         }
-        all.push(one);
     }
     Ok(all)
 }

@@ -149,3 +149,27 @@ fn keys_are_listed_by_pool_and_one_thing_is_done_at_a_time() {
     assert!(bad("keyring", &[]).contains("single action"));
     assert!(bad("keyring -list -use=a=", &[]).contains("single action"));
 }
+
+#[test]
+fn an_agent_token_is_read_from_standard_input() {
+    let set = run_with("acl set-agent-token recovery -", "s\n", &[], &[(200, "")]);
+    assert_eq!(set.sent, ["PUT /v1/agent/token/agent_recovery"]);
+    assert_eq!(set.bodies, [r#"{"Token":"s"}"#]);
+}
+
+#[test]
+fn a_binding_rule_binds_a_service_by_default() {
+    let made = ran(
+        "acl binding-rule create -method=m -bind-name=web",
+        &[(200, "{}")],
+    );
+    assert!(made.bodies[0].contains(r#""BindType":"service""#));
+}
+
+#[test]
+fn a_file_can_use_a_templated_policy_twice() {
+    let file = r#"{"TemplatedPolicy": {"builtin/service": [{"Name": "a"}, {"Name": "b"}]}}"#;
+    let line = "acl token create -templated-policy-file=-";
+    let made = run_with(line, file, &[], &[(200, TOKEN)]);
+    assert_eq!(made.bodies[0].matches("builtin/service").count(), 2);
+}

@@ -113,11 +113,15 @@ fn role(given: &Flags) -> Result<&'static str, Failure> {
 
 fn names(given: &Flags, role: &str, domain: &str) -> Result<Names, Failure> {
     let name = format!("{role}.{}.{domain}", given.dc);
-    let mut dns = given.additional_dnsname.clone();
-    dns.extend(given.node.as_ref().map(|node| format!("{node}.{name}")));
+    let mut dns = non_empty(&given.additional_dnsname);
+    dns.extend(
+        non_empty(given.node.as_slice())
+            .iter()
+            .map(|node| format!("{node}.{name}")),
+    );
     dns.extend([name.clone(), "localhost".to_owned()]);
     let mut ips = Vec::new();
-    for text in &given.additional_ipaddress {
+    for text in non_empty(&given.additional_ipaddress) {
         let ip: IpAddr = text.parse().map_err(|_| {
             Failure::Usage(format!(
                 "invalid value {text:?} for flag -additional-ipaddress: not an address"
@@ -136,6 +140,12 @@ fn names(given: &Flags, role: &str, domain: &str) -> Result<Names, Failure> {
     })
 }
 
+/// The trimmed values of a flag. Scripts pass empty ones for variables that are not set.
+fn non_empty(values: &[String]) -> Vec<String> {
+    let values = values.iter().map(|value| value.trim().to_owned());
+    values.filter(|value| !value.is_empty()).collect()
+}
+
 /// The first unused file name `PREFIX-NUMBER`, without its extension.
 fn free_prefix(prefix: &str) -> Result<String, Failure> {
     let is_free = |name: &String| {
@@ -149,4 +159,24 @@ fn free_prefix(prefix: &str) -> Result<String, Failure> {
         .ok_or_else(|| {
             Failure::Message("could not find a filename that doesn't already exist".into())
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_names_are_left_out() {
+        let given = Flags::parse_from([
+            "create",
+            "--node=",
+            "--additional-dnsname=",
+            "--additional-dnsname= a",
+            "--additional-ipaddress=",
+        ]);
+        let Ok(found) = names(&given, "server", "consul") else {
+            panic!("the flags are refused");
+        };
+        assert_eq!(found.dns, ["a", "server.dc1.consul", "localhost"]);
+    }
 }
