@@ -11,6 +11,7 @@ use super::{
     ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, AclAnswer, AclBindingRule, AclCommand, AclMethod,
     AclPolicy, AclQuery, AclRole, AclToken, TokenFilter,
 };
+use crate::name::is_same_name;
 use crate::store::command::{Outcome, Refusal};
 use crate::store::{Change, Indexes};
 
@@ -605,7 +606,7 @@ impl Acl {
                 let identities = &row.grants.service_identities;
                 identities
                     .iter()
-                    .any(|one| is_same(&one.service_name, name))
+                    .any(|one| is_same_name(&one.service_name, name))
             };
             let has_policy = |id| row.grants.policies.contains(id);
             policy.as_ref().is_none_or(has_policy)

@@ -628,5 +628,5 @@ fn remove_instance(
 }
 
 pub(super) fn lower(name: &str) -> Arc<str> {
-    Arc::from(name.to_lowercase())
+    Arc::from(crate::name::fold(name))
 }
