@@ -5,12 +5,13 @@ use std::sync::Arc;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
+use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::crypto::{
     CryptoProvider, verify_tls12_signature, verify_tls13_signature,
 };
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error as TlsError, SignatureScheme,
 };
@@ -90,6 +91,14 @@ impl Verifier {
     pub(super) fn is_empty(&self) -> bool {
         self.authorities.is_empty()
     }
+
+    /// Whether a certificate is itself a trusted CA, as one of `openssl req -x509` is. Go accepts that, and webpki does not.
+    fn is_valid_ca(&self, shown: &CertificateDer<'_>, now: UnixTime) -> bool {
+        self.authorities.iter().any(|one| {
+            let period = one.validity.begins..=one.validity.ends;
+            one.is_ca && one.certificate == *shown && period.contains(&now.as_secs().cast_signed())
+        })
+    }
 }
 
 /// The methods for handshake signatures, which both traits have.
@@ -137,6 +146,9 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, TlsError> {
+        if self.is_valid_ca(shown, now) {
+            return Ok(ClientCertVerified::assertion());
+        }
         WebPkiClientVerifier::builder_with_provider(
             trust::roots_for(&self.authorities, shown, now).into(),
             self.provider.clone(),
@@ -159,6 +171,12 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
+        if self.is_valid_ca(shown, now) {
+            if self.verifies_name {
+                verify_server_name(&ParsedCertificate::try_from(shown)?, name)?;
+            }
+            return Ok(ServerCertVerified::assertion());
+        }
         ChainVerifier::new(
             trust::roots_for(&self.authorities, shown, now).into(),
             self.provider.clone(),

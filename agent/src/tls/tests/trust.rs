@@ -37,12 +37,17 @@ async fn only_a_valid_ca_vouches_for_others() {
         params.not_after = rcgen::date_time_ymd(2001, 1, 1);
     });
     let leaf = files.trust("leaf", |params| params.is_ca = IsCa::ExplicitNoCa);
+    files.trust("own-ca", |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    });
     files.issue(&expired, "server", "by-expired");
     files.issue(&leaf, "server", "by-leaf");
     let tls = |name| files.tls("ca", name, MUTUAL);
     for (name, is_trusted) in [
         ("client", true),
         ("leaf", true),
+        ("own-ca", true),
+        ("expired", false),
         ("by-expired", false),
         ("by-leaf", false),
     ] {
@@ -120,10 +125,14 @@ fn reload_keeps_a_working_certificate_instead_of_one_that_servers_refuse() {
     files.trust("expired", |params| {
         params.not_after = rcgen::date_time_ymd(2001, 1, 1)
     });
+    files.trust("own-ca", |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    });
     let by_name = "server = true verify_server_hostname = true";
     for (old, new, role, is_refused) in [
         ("server", "server", by_name, false),
         ("server", "client", by_name, true),
+        ("server", "own-ca", by_name, true),
         ("server", "client", "server = true", false),
         ("server", "stranger", "server = true", true),
         ("client", "stranger", "", false),
