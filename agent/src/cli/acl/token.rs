@@ -29,7 +29,7 @@ enum Command {
 impl Verb for Command {
     fn uses(self) -> &'static str {
         match self {
-            Self::Clone => "accessor-id id name description format meta",
+            Self::Clone => "accessor-id id name description local format meta",
             Self::Create => {
                 "accessor-id secret name description local expires-ttl policy-id policy-name \
                  service-identity node-identity templated-policy templated-policy-file var \
@@ -52,7 +52,7 @@ impl Verb for Command {
     fn refuses(self) -> &'static str {
         match self {
             Self::Clone => {
-                "secret local expires-ttl policy-id policy-name service-identity node-identity \
+                "secret expires-ttl policy-id policy-name service-identity node-identity \
                  templated-policy templated-policy-file var role-id role-name"
             }
             Self::Delete => {
@@ -163,7 +163,7 @@ impl Flags {
         }
     }
 
-    /// Sets the fields that an update may only repeat.
+    /// Sets the fields that an update or a clone may only repeat.
     fn set_immutable(&self, row: &mut Map<String, Value>) {
         if !self.secret.is_empty() {
             row.insert("SecretID".to_owned(), json!(self.secret));
@@ -223,6 +223,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             let path = format!("{}/clone", path(&flags.accessor(&call).await?));
             let mut body = Map::new();
             flags.describe(&mut body);
+            flags.set_immutable(&mut body);
             let row = call
                 .put(&path, &Value::Object(body), "Error cloning token")
                 .await?;

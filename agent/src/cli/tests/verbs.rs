@@ -106,7 +106,6 @@ fn a_flag_is_refused_only_where_ignoring_it_would_grant_or_delete_too_much() {
     for (line, is_refused) in [
         ("token clone -expires-ttl=1h", true),
         ("token clone -policy-name=weak", true),
-        ("token clone -local", true),
         ("token update -expires-ttl=1h", true),
         ("token delete -policy-name=p", true),
         ("token delete -append-role-name=r", true),
