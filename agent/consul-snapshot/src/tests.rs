@@ -490,6 +490,17 @@ fn a_token_with_a_legacy_type_is_left_out_only_for_rules_of_its_own() {
 }
 
 #[test]
+fn a_session_depends_on_the_checks_in_both_fields() {
+    let session =
+        json!({"Node": "n", "NodeChecks": ["serfHealth"], "Checks": ["serfHealth", "db"]});
+    let converted = convert_records(vec![
+        (0, message(json!({"Node": "n"}))),
+        (3, message(session)),
+    ]);
+    assert_eq!(converted.rows.sessions[0].node_checks, ["serfHealth", "db"]);
+}
+
+#[test]
 fn a_lock_ends_with_a_session_whose_node_is_missing() {
     let session = "4ba23497-5cbd-8c79-ba12-337de76e1191";
     let converted = convert_records(vec![

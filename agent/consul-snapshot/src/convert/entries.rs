@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use super::fields::{is_unset, number, remove, set, text};
 use super::{Refused, UNREADABLE};
-use crate::left_out::LeftOut;
+use crate::left_out::{INTERNAL, LeftOut};
 use crate::record::{CONFIG_ENTRY, INTENTION, type_name};
 use crate::value::{decode, into_bytes, into_json, take};
 use agent_state::ConfigEntry;
@@ -25,8 +25,7 @@ const INVALID: &str = "this version rejects it";
 pub(super) fn entry(value: Value, left_out: &mut LeftOut) -> Result<ConfigEntry, Refused> {
     let fields = unpack(value).ok_or_else(|| Refused(UNREADABLE, String::new()))?;
     if text(&fields, "Kind") == BOUND_API_GATEWAY {
-        let reason = "Consul's leader computes it";
-        return Err(Refused(reason, name_of(&fields)));
+        return Err(Refused(INTERNAL, name_of(&fields)));
     }
     read(fields, left_out)
 }

@@ -5,7 +5,7 @@ use rmpv::Value;
 use serde_json::Value as Json;
 use uuid::Uuid;
 
-use super::fields::{remove, row, set};
+use super::fields::{remove, row};
 use super::{Refused, UNREADABLE};
 use crate::value::into_bytes;
 use agent_state::{KvEntry, KvMeta, Session};
@@ -43,10 +43,13 @@ fn text(key: Value) -> Result<String, Refused> {
 
 /// Converts a session.
 pub(super) fn session(mut fields: Json) -> Result<Session, Refused> {
-    // The field's name before Consul 1.7.
-    let checks = remove(&mut fields, "Checks");
-    if fields.get("NodeChecks").is_none() && checks.is_array() {
-        set(&mut fields, "NodeChecks", checks);
+    // Older clients send `Checks`, which count in addition to `NodeChecks`.
+    let checks: Option<Vec<String>> = serde_json::from_value(remove(&mut fields, "Checks"))?;
+    let mut session = row(&Session::plain(Uuid::nil(), ""), fields)?;
+    for id in checks.unwrap_or_default() {
+        if !session.node_checks.contains(&id) {
+            session.node_checks.push(id);
+        }
     }
-    Ok(row(&Session::plain(Uuid::nil(), ""), fields)?)
+    Ok(session)
 }
