@@ -29,6 +29,12 @@ pub(crate) const FORMER: &str = "before-takeover";
 /// The gossip snapshots in `serf/`. That of the LAN pool is last, because moving it completes a takeover.
 const GOSSIP_SNAPSHOTS: [&str; 2] = ["remote.snapshot", "local.snapshot"];
 
+/// Has the time at which Consul's server last ran. It refuses to start after `server_rejoin_age_max`, a week by default.
+const LAST_SEEN: &str = "server_metadata.json";
+
+/// Term of the state that the former leader starts with. An elected leader writes its entries in a later one.
+const FOUNDING_TERM: u64 = 1;
+
 /// Most members of Consul's gossip snapshot that a client without `retry_join` tries.
 const REMEMBERED_MAX: usize = 32;
 
@@ -128,6 +134,7 @@ pub(crate) fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error
     Plan::remove(env, directory)?;
     let mut aside = None;
     if has_former_raft(directory) {
+        put_aside(env, directory, &directory.join(LAST_SEEN))?;
         if data_dir::has_raft(directory) {
             let moved = data_dir::move_raft_aside(directory, &env.clock.unix_ms().to_string());
             aside = Some(moved.map_err(failed("move the Raft data in", directory))?);
@@ -143,6 +150,12 @@ pub(crate) fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error
         }
     }
     Ok(aside)
+}
+
+/// Whether a stopped server may have an entry of an elected leader. A majority has one once a write has been acknowledged.
+pub(crate) async fn may_have_writes(env: &Env, directory: &Path) -> bool {
+    let last = data_dir::clone::last_entry(env, directory).await;
+    !last.is_ok_and(|last| last.is_none_or(|last| last.term <= FOUNDING_TERM))
 }
 
 /// Whether a takeover has moved Consul's Raft data out of the way.

@@ -190,9 +190,9 @@ async fn undo(env: &Env, flags: UndoFlags, io: &mut Io<'_>) -> CommandResult {
         lock_data_dir(&directory, "stop it first").map_err(super::agent::startup_failure)?;
     give_to_owner(&directory, &["agent.lock"])?;
     if takeover::has_former_raft(&directory) && !flags::on(flags.force) {
-        let last = data_dir::clone::last_entry(env, &directory).await;
+        let has_formed = takeover::may_have_writes(env, &directory).await;
         give_to_owner(&directory, &[data_dir::RAFT])?;
-        if !matches!(last, Ok(None)) {
+        if has_formed {
             let text = "The new cluster has formed, and Consul's data lacks its writes. Follow \"Go back\" in docs/start/migration.md, which copies them and adds -force.";
             return Err(Failure::Message(text.to_owned()));
         }

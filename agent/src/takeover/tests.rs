@@ -111,7 +111,9 @@ async fn follower_starts_only_if_consul_has_stopped_in_the_prepared_term() {
     host.start().await.unwrap();
     assert_eq!(data_dir::cluster(host.path()), Some(plan.cluster()));
 
+    host.write(LAST_SEEN, r#"{"last_seen_unix": 1}"#);
     undo(&Env::real(), host.path()).unwrap();
+    assert!(!host.path().join(LAST_SEEN).exists());
     assert_eq!(
         fs::read(host.path().join("raft/raft.db")).unwrap(),
         sample(7, 5)
@@ -141,6 +143,7 @@ async fn only_server_starts_only_with_the_log_of_its_snapshot() {
     assert!(matches!(host.start().await, Err(Error::Written)));
     host.write("raft/raft.db", sample(7, 4));
     host.start().await.unwrap();
+    assert!(!may_have_writes(&Env::real(), host.path()).await);
     let last = data_dir::clone::last_entry(&Env::real(), host.path()).await;
     assert!(
         last.unwrap().unwrap().index > crate::consul_snapshot::read(SNAPSHOT).unwrap().about.index

@@ -155,6 +155,10 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
     swapped.assert_in(secure);
 
     drop((primary, vault, nomad));
+    let refused = hosts.run(cancel).stderr;
+    assert!(refused.contains("The new cluster has formed"), "{refused}");
+    Writer::start(secure, "restarted").stop();
+    hosts.wait_for_agents();
     let token = change(secure, &data);
     maintain(secure, "drained", false);
     maintain(secure, "serving", true);
