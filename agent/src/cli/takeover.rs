@@ -99,7 +99,15 @@ async fn prepare(env: &Env, consul: &Consul, io: &mut Io<'_>) -> CommandResult {
         return Err(consul::electing());
     }
     let role = if plan.is_leader() {
-        let (_, snapshot) = consul.snapshot().await?;
+        let (_, mut snapshot) = consul.snapshot().await?;
+        if let Some(primary) = &consul.primary {
+            snapshot
+                .left_out
+                .retain(|item| item.kind != "ConnectCAConfig");
+            io.warn(format!(
+                "Swap the primary datacenter {primary} first, and name its servers in retry_join_wan here. Until this datacenter reaches them, it signs no certificates for the mesh or auto_encrypt."
+            ));
+        }
         for item in snapshot.left_out.iter().filter(|item| item.is_loss()) {
             io.warn(format!("Not supported: {item}"));
         }

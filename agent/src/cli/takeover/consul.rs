@@ -30,6 +30,8 @@ pub(super) struct Consul {
     id: Uuid,
     pub(super) node: String,
     pub(super) is_server: bool,
+    /// The primary datacenter, if the agent is in another one.
+    pub(super) primary: Option<String>,
     pub(super) directory: PathBuf,
 }
 
@@ -88,11 +90,14 @@ impl Consul {
                 directory.display()
             )));
         };
+        let primary = text("DebugConfig", "PrimaryDatacenter");
+        let is_secondary = !primary.is_empty() && primary != text("Config", "Datacenter");
         Ok(Self {
             client,
             id,
             node: node.to_owned(),
             is_server: own["Config"]["Server"] == true,
+            primary: is_secondary.then(|| primary.to_owned()),
             directory: directory.to_owned(),
         })
     }
