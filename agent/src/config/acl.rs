@@ -94,6 +94,7 @@ pub struct Tokens {
     pub initial_management: Secret,
     /// May always be used to query this agent about itself, even if no server is reachable. Keys `agent_recovery`,
     /// `agent_master`.
+    #[serde(alias = "agent_master")]
     pub agent_recovery: Secret,
     /// For the agent's own requests. Default: `default`.
     pub agent: Secret,

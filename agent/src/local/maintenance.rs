@@ -13,6 +13,10 @@ pub const NODE_MAINTENANCE: &str = "_node_maintenance";
 /// Prefix of the ids of checks that represent a service's maintenance mode; the service's id follows.
 pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
+/// Field of the stored check for a service from a file: the token of the request. Only Consul uses it, after
+/// `agent takeover undo`, which cannot know the token of that service.
+pub(super) const CALLER_TOKEN: &str = "callertoken";
+
 /// The ID of the check for a service, or for the node if `service` is empty.
 pub(super) fn id(service: &str) -> String {
     match service {

@@ -163,7 +163,7 @@ impl Local {
         reason: Option<&str>,
         token: &str,
     ) -> Result<(), Error> {
-        let (service, token) = service.map_or(("", token), |service| (service, ""));
+        let service = service.unwrap_or_default();
         let id = maintenance::id(service);
         let has_changed = self.update(|table, now| {
             if !table.has_owner(service) {
@@ -176,8 +176,13 @@ impl Local {
             if known.is_some_and(|known| known.definition.kind == Kind::Maintenance) {
                 return Ok(false);
             }
+            let owner = table.services.get(service);
+            let mut raw = maintenance::definition(service, reason, owner.map_or(token, |_| ""));
+            if owner.is_some_and(|owner| owner.source.stored().is_none()) {
+                raw.0[maintenance::CALLER_TOKEN] = token.into();
+            }
             let mut all = Definitions::default();
-            all.add_check(&maintenance::definition(service, reason, token))?;
+            all.add_check(&raw)?;
             table.put(all, false, now);
             Ok(true)
         })?;

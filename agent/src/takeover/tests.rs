@@ -262,3 +262,9 @@ async fn client_looks_for_the_prepared_servers_until_it_has_a_cluster() {
     host.write("serf/local.snapshot", r#"{"cluster": "c"}"#);
     assert_eq!(host.start().await.unwrap(), []);
 }
+
+#[test]
+fn recovery_token_that_consul_before_1_11_has_stored_is_read() {
+    let tokens: crate::config::Tokens = serde_json::from_str(r#"{"agent_master": "t"}"#).unwrap();
+    assert_eq!(tokens.agent_recovery.0, "t");
+}

@@ -162,6 +162,8 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
     let token = change(secure, &data);
     maintain(secure, "drained", false);
     maintain(secure, "serving", true);
+    secure.wait_for_passing("filed", &["filed"]);
+    maintain(secure, "filed", true);
     hosts.run(undo).success();
     let preview = hosts.run(preview).success();
     assert!(
@@ -178,6 +180,7 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
     assert_changed(secure, &data, &token);
     swapped.assert_in(secure);
     secure.wait_for_passing("web", &["drained"]);
+    secure.wait_for_passing("filed", &[]);
 }
 
 #[test]

@@ -90,6 +90,9 @@ impl Hosts {
                 "retry_join": SERVERS.map(|server| self.address(server)),
             }),
         );
+        if host == CLIENTS[0] {
+            config["services"] = json!([{"name": "filed", "token": self.secure.management}]);
+        }
         config
     }
 

@@ -289,7 +289,10 @@ fn check_for_consul(file: &Value) -> Result<(String, Value), service_definition:
         fields.remove("h2pingusetls");
     }
     let fields = (own.kind != Kind::Maintenance).then_some(fields);
-    let file = json!({"Check": row, "ChkType": fields, "Token": own.token.0, "Source": "remote"});
+    let token = raw.0[maintenance::CALLER_TOKEN]
+        .as_str()
+        .unwrap_or(&own.token.0);
+    let file = json!({"Check": row, "ChkType": fields, "Token": token, "Source": "remote"});
     Ok((own.id, file))
 }
 
