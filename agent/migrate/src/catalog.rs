@@ -271,21 +271,24 @@ fn service_name(node: &str, id: &str) -> String {
 }
 
 /// Adds a node, these services of it, and their checks and its own.
+///
+/// An instance without its checks would pass. So it is created after those of its node, and in one request with its own.
 fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner: Owner) {
     let node = row.name.to_lowercase();
-    let mut insert = |name: String, stage: u8, parent: Option<String>, value: Value| {
-        let object = Object {
-            value,
-            stage,
-            parent,
-            is_maintained: owner == Owner::Migration,
-            ..Object::default()
-        };
-        inventory.objects.insert(name, object);
+    let objects = &mut inventory.objects;
+    let object = |stage: u8, parent: Option<String>, value: Value| Object {
+        value,
+        stage,
+        parent,
+        is_maintained: owner == Owner::Migration,
+        ..Object::default()
     };
     let mut registration = without(row.node, &["Datacenter", "Meta"]);
     registration.insert("NodeMeta".to_owned(), row.node["Meta"].clone());
-    insert(node_name(&node), 0, None, Value::Object(registration));
+    objects.insert(
+        node_name(&node),
+        object(0, None, Value::Object(registration)),
+    );
     for service in services {
         let id = text(service, "ID");
         // What makes it a part of the mesh, and addresses that each cluster gives by itself.
@@ -295,16 +298,13 @@ fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner:
             tagged.retain(|name, _| !name.starts_with("consul-virtual"));
         }
         let value = json!({"Node": row.name, "SkipNodeUpdate": true, "Service": service});
-        insert(service_name(&node, id), 1, Some(node_name(&node)), value);
+        objects.insert(
+            service_name(&node, id),
+            object(2, Some(node_name(&node)), value),
+        );
     }
     for check in &row.checks {
-        let parent = match text(check, "ServiceID") {
-            "" => node_name(&node),
-            id if services.iter().any(|service| text(service, "ID") == id) => {
-                service_name(&node, id)
-            }
-            _ => continue,
-        };
+        let service = text(check, "ServiceID");
         let id = match text(check, "CheckID") {
             SERF_HEALTH => COPIED_HEALTH,
             id => id,
@@ -312,7 +312,21 @@ fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner:
         let mut check = without(check, &["Node", "ServiceName", "ServiceTags"]);
         check.insert("CheckID".to_owned(), id.into());
         let value = json!({"Node": row.name, "SkipNodeUpdate": true, "Check": check});
-        insert(format!("check {id} on {node}"), 2, Some(parent), value);
+        let (stage, parent) = if service.is_empty() {
+            (1, node_name(&node))
+        } else if let Some(instance) = objects.get_mut(&service_name(&node, service)) {
+            let checks = instance.at_creation.entry("Checks");
+            if let Value::Array(checks) = checks.or_insert_with(|| json!([])) {
+                checks.push(check.into());
+            }
+            (3, service_name(&node, service))
+        } else {
+            continue;
+        };
+        objects.insert(
+            format!("check {id} on {node}"),
+            object(stage, Some(parent), value),
+        );
     }
 }
 

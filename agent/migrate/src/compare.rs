@@ -38,6 +38,8 @@ impl Write<'_> {
 pub(crate) struct Comparison<'a> {
     /// What to write, ordered by [`Write::step`].
     pub(crate) writes: Vec<Write<'a>>,
+    /// Names of the deletions that need no request, because the parent is deleted. An instance would pass without its checks.
+    pub(crate) implied: BTreeSet<&'a str>,
     /// Names of objects that belong to the new side alone.
     pub(crate) only_new: Vec<&'a str>,
     /// Names of copied objects that the new side has changed or deleted, while the old side has not.
@@ -85,6 +87,19 @@ pub(crate) fn compare<'a>(
         kept.extend(object.parent.as_deref());
         if is_gone {
             comparison.only_new.push(name);
+        }
+    }
+    let mut deleted: BTreeSet<&str> = BTreeSet::new();
+    for write in comparison.writes.iter().rev() {
+        if let Action::Delete(object) = write.action {
+            if object
+                .parent
+                .as_deref()
+                .is_some_and(|parent| deleted.contains(parent))
+            {
+                comparison.implied.insert(write.name);
+            }
+            deleted.insert(write.name);
         }
     }
     comparison.only_new.sort_unstable();
@@ -200,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_written_after_their_whole_and_deleted_before_it() {
+    fn parts_are_written_after_their_whole_and_deleted_with_it() {
         let part = |stage, parent: Option<&str>| Object {
             stage,
             parent: parent.map(str::to_owned),
@@ -218,6 +233,7 @@ mod tests {
         );
         let comparison = compare(Some(&tree), &nothing, &tree);
         assert_eq!(short(&comparison), "-check -service -node");
+        assert_eq!(comparison.implied, BTreeSet::from(["check", "service"]));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 pub(crate) struct Object {
     /// What is sent. Fields that the API does not document travel along.
     pub(crate) value: Value,
-    /// Further fields that are only sent to create it, because they cannot be changed.
+    /// Further fields that are only sent to create it.
     pub(crate) at_creation: Map<String, Value>,
     /// The last part of its path in its own cluster, where ids differ between clusters.
     pub(crate) id: String,

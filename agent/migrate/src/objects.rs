@@ -176,6 +176,9 @@ impl Objects<'_> {
         let (mut done, mut refused) = (0, Vec::new());
         for step in comparison.writes.chunk_by(|a, b| a.step() == b.step()) {
             let sent = stream::iter(step).map(|write| async move {
+                if comparison.implied.contains(write.name) {
+                    return (write, Ok(()));
+                }
                 let request = request(self.kind, write);
                 let response = self.new.send(&request).await;
                 (

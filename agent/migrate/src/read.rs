@@ -1,6 +1,6 @@
 //! Reads all objects of a kind from a cluster.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use agent_client::escape_path;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -162,12 +162,7 @@ async fn with_everything_on_them(
     nodes: Vec<Value>,
     scope: CatalogScope,
 ) -> Result<Vec<Value>, Error> {
-    let (all, _): (Vec<Value>, u64) = side.json("/v1/health/state/any").await?;
-    let mut checks: HashMap<String, Vec<Value>> = HashMap::new();
-    for check in all {
-        let node = text(&check, "Node").to_lowercase();
-        checks.entry(node).or_default().push(check);
-    }
+    let mut checks = checks_by_node(side).await?;
     let nodes = nodes.into_iter().map(|node| {
         let checks = checks.remove(&text(&node, "Node").to_lowercase());
         (node, checks.unwrap_or_default())
@@ -190,9 +185,30 @@ async fn with_everything_on_them(
     let rows = stream::iter(nodes)
         .map(whole)
         .buffer_unordered(READS_AT_ONCE);
-    rows.try_filter_map(|row| async move { Ok(row) })
-        .try_collect()
-        .await
+    let rows = rows.try_filter_map(|row| async move { Ok(row) });
+    let mut rows: Vec<Value> = rows.try_collect().await?;
+    // Again, for the instances that were registered meanwhile. The first list has the checks of those that are gone by now.
+    let mut later = checks_by_node(side).await?;
+    for row in &mut rows {
+        let later = later.remove(&text(&row["Node"], "Node").to_lowercase());
+        if let (Some(mut later), Some(checks)) = (later, row["Checks"].as_array_mut()) {
+            let known: HashSet<_> = checks.iter().map(|check| text(check, "CheckID")).collect();
+            later.retain(|check| !known.contains(text(check, "CheckID")));
+            checks.append(&mut later);
+        }
+    }
+    Ok(rows)
+}
+
+/// All checks, by the name of their node in lower case.
+async fn checks_by_node(side: &ReadOnly) -> Result<HashMap<String, Vec<Value>>, Error> {
+    let (all, _): (Vec<Value>, u64) = side.json("/v1/health/state/any").await?;
+    let mut checks: HashMap<String, Vec<Value>> = HashMap::new();
+    for check in all {
+        let node = text(&check, "Node").to_lowercase();
+        checks.entry(node).or_default().push(check);
+    }
+    Ok(checks)
 }
 
 #[cfg(test)]
@@ -207,11 +223,26 @@ mod tests {
 
     /// Number of objects in a cluster that gives these answers.
     async fn count(kind: Kind, answers: &[ScriptedAnswer]) -> Result<usize, Error> {
+        Ok(listing(kind, answers).await?.rows.len())
+    }
+
+    async fn listing(kind: Kind, answers: &[ScriptedAnswer]) -> Result<Listing, Error> {
         let server = ScriptedServer::start(answers).await;
         let client = Client::new(&server.address).expect("an address");
         let side = ReadOnly::new(client, Side::Old, Arc::new(SeededRandom::new(1)));
-        let listing = list(&side, kind, CatalogScope::External).await?;
-        Ok(listing.rows.len())
+        list(&side, kind, CatalogScope::External).await
+    }
+
+    #[tokio::test]
+    async fn instance_that_is_registered_during_the_list_has_its_checks() {
+        let answers = [
+            (200, r#"[{"Node": "a"}]"#),
+            (200, "[]"),
+            (200, r#"{"Node": {"Node": "a"}, "Services": {"db": {}}}"#),
+            (200, r#"[{"Node": "a", "CheckID": "sql"}]"#),
+        ];
+        let rows = listing(Kind::Nodes, &answers).await.unwrap().rows;
+        assert_eq!(rows[0]["Checks"][0]["CheckID"], "sql");
     }
 
     #[tokio::test]
@@ -227,9 +258,14 @@ mod tests {
     #[tokio::test]
     async fn node_that_left_while_it_was_read_is_not_listed() {
         const NODES: ScriptedAnswer = (200, r#"[{"Node": "a"}]"#);
-        let present = [NODES, (200, "[]"), (200, r#"{"Services": {}}"#)];
+        let present = [
+            NODES,
+            (200, "[]"),
+            (200, r#"{"Services": {}}"#),
+            (200, "[]"),
+        ];
         assert_eq!(count(Kind::Nodes, &present).await.unwrap(), 1);
-        let left = [NODES, (200, "[]"), (200, "null")];
+        let left = [NODES, (200, "[]"), (200, "null"), (200, "[]")];
         assert_eq!(count(Kind::Nodes, &left).await.unwrap(), 0);
     }
 

@@ -56,9 +56,7 @@ pub(crate) fn request(kind: Kind, write: &Write<'_>) -> Request {
     // Config entries and the catalog have one request for creating and changing.
     let is_upsert = matches!(kind, Kind::ConfigEntries | Kind::Intentions | Kind::Nodes);
     match write.action {
-        Action::Create(object) | Action::Change { old: object, .. } if is_upsert => {
-            Request::put(collection, &object.value)
-        }
+        Action::Change { old, .. } if is_upsert => Request::put(collection, &old.value),
         Action::Create(object) => {
             let mut body = object.value.clone();
             if let Value::Object(fields) = &mut body {
@@ -72,7 +70,7 @@ pub(crate) fn request(kind: Kind, write: &Write<'_>) -> Request {
                 _ => (Method::PUT, collection.to_owned()),
             };
             Request {
-                is_repeatable: false,
+                is_repeatable: is_upsert,
                 ..Request::new(method, path, body.to_string())
             }
         }

@@ -57,6 +57,19 @@ fn external_nodes_are_copied_whole_and_agents_nodes_left_out() {
 }
 
 #[test]
+fn no_instance_is_created_without_its_checks() {
+    let rows = [node("ext", &[("db", 5432)], &[("ping", ""), ("sql", "db")])];
+    let (old, new) = inventories(CatalogScope::External, &rows, &[]);
+    let writes = compare(None, &old, &new).writes;
+    assert_eq!(writes[1].name, "check ping on ext");
+    assert!(writes[1].step() < writes[2].step());
+    let sent = crate::request::request(crate::Kind::Nodes, &writes[2]);
+    let sent: Value = serde_json::from_slice(&sent.body).unwrap();
+    assert_eq!(sent["Service"]["ID"], "db");
+    assert_eq!(sent["Checks"][0]["CheckID"], "sql");
+}
+
+#[test]
 fn copy_of_an_external_node_is_the_same() {
     let rows = [node("ext", &[("db", 5432)], &[("sql", "db")])];
     let (old, new) = inventories(CatalogScope::External, &rows, &rows);
