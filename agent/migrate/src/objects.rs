@@ -192,6 +192,11 @@ impl Objects<'_> {
                     Ok(()) => {
                         done += 1;
                         add(written, write, old);
+                        if let Action::Create(object) = write.action
+                            && let Some(warning) = catalog::renaming_warning(&object.value)
+                        {
+                            self.observer.note(&warning);
+                        }
                     }
                     Err(refusal) => refused.push((write.name.to_owned(), refusal)),
                 }

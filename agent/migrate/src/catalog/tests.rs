@@ -94,6 +94,7 @@ fn nodes_of_agents_keep_their_names() {
     assert_eq!(names(&old), wanted);
     let node = &old.objects["node web1"].value;
     assert_eq!(node.get("ID"), None);
+    assert_eq!(renaming_warning(node), None);
     assert_eq!(
         node["NodeMeta"],
         json!({"rack": "1", "migrated-from-node": "web1"})
@@ -107,6 +108,7 @@ fn copied(old: &[Value]) -> Vec<Value> {
     let (wanted, _) = inventories(CatalogScope::All, old, &[agent("web1", &[])]);
     let registered = |name: &str| wanted.objects[name].value.clone();
     let mut node = registered("node web1-migrated");
+    assert!(renaming_warning(&node).is_some());
     node["Meta"] = node["NodeMeta"].take();
     let health = registered("check migrated-serfHealth on web1-migrated");
     let services = ["api", "web"].map(|id| {
