@@ -9,9 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::request::Request;
 use crate::side::{ReadOnly, Refusal, Target};
 use crate::{Error, Kind, Names, Observer, Omission, Side, Tally, sessions};
-use pair::{
-    Batch, Copied, Pair, addressable_part, batches, compare, deletions, path, printable_part,
-};
+use pair::{Batch, Copied, Pair, addressable_part, batches, compare, deletions, path};
 use pieces::{Piece, pieces};
 
 pub(crate) mod pair;
@@ -424,7 +422,7 @@ impl Keys<'_> {
             is_outage: false,
         })?;
         match self.new.send(&put).await {
-            Err(refusal) if !refusal.is_outage && printable_part(&pair.key) != pair.key => {
+            Err(refusal) if !refusal.is_outage && addressable_part(&pair.key) != pair.key => {
                 self.new.send(&pair.transaction()).await.map(drop)
             }
             sent => sent.map(drop),
@@ -613,6 +611,16 @@ mod tests {
         assert_eq!(tally.failed, []);
         let writes = ["PUT /v1/kv/a%01?flags=7", "PUT /v1/txn"];
         assert_eq!(requests[3..], writes);
+    }
+
+    #[tokio::test]
+    async fn key_whose_name_is_redirected_is_written_in_a_transaction() {
+        let old = [
+            (200, r#"["a//b"]"#),
+            (200, r#"[{"Key": "a//b", "Flags": 0}]"#),
+        ];
+        let (tally, _) = copy(&old, &[(404, ""), (404, ""), (301, ""), (200, "{}")]).await;
+        assert_eq!(tally.created.first, ["a//b"]);
     }
 
     #[tokio::test]

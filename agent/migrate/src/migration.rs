@@ -13,7 +13,7 @@ use crate::keys::{self, Keys};
 use crate::objects::{self, Objects};
 use crate::read::{is_unknown_kind, list_path};
 use crate::side::{ReadOnly, Target};
-use crate::{Error, Kind, Observer, Tallies, Tally, continuity, preflight, sessions};
+use crate::{Error, Kind, Names, Observer, Tallies, Tally, continuity, preflight, sessions};
 
 /// Shortest time between two updates.
 const UPDATE_PAUSE: Duration = Duration::from_secs(1);
@@ -131,6 +131,18 @@ impl<'a> Migration<'a> {
                 tally
             };
             tallies.push((kind, tally));
+        }
+        // A protocol cannot be taken from a service before its L7 intentions are gone.
+        for (kind, tally) in &mut tallies {
+            if self.options.prunes && *kind == Kind::ConfigEntries && !tally.failed.is_empty() {
+                let (again, _) = self.objects(*kind).copy(None).await?;
+                tally.failed.clear();
+                tally.append(Tally {
+                    same: 0,
+                    only_new: Names::default(),
+                    ..again
+                });
+            }
         }
         Ok(tallies)
     }

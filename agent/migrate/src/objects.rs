@@ -113,7 +113,12 @@ impl Objects<'_> {
             }
             let tally = summarize(written, &old, &comparison, &refused);
             for (name, _) in &refused {
-                old.objects.remove(name);
+                // The next update tries again: also a deletion, for which it needs the former copy.
+                if old.objects.remove(name).is_none()
+                    && let Some(former) = last.and_then(|last| last.inventory.objects.get(name))
+                {
+                    old.objects.insert(name.clone(), former.clone());
+                }
             }
             let last = LastCopy {
                 inventory: old,
@@ -152,6 +157,10 @@ impl Objects<'_> {
                 inventory::strip_intention_ids(&mut new);
                 old.impossible.clear();
             }
+        }
+        // Consul chooses the ID of a query, and the way back must be able to succeed.
+        if self.prunes && self.kind == Kind::Queries {
+            old.impossible.clear();
         }
         if self.prunes && self.kind == Kind::Tokens {
             let (own, _) = self.new.reader().json("/v1/acl/token/self").await?;
@@ -215,6 +224,14 @@ impl Objects<'_> {
         let created = serde_json::from_slice(response).unwrap_or_default();
         match text(&created, "ID") {
             id if id == query.id => Ok(()),
+            id if self.prunes => {
+                let warning = format!(
+                    "Warning: the query {} has the ID {id} instead of {}",
+                    write.name, query.id
+                );
+                self.observer.note(&warning);
+                Ok(())
+            }
             id => Err(Refusal::lasting(format!(
                 "the new cluster gave it another ID, {id}"
             ))),

@@ -308,12 +308,14 @@ fn no_key_outlives_its_session_and_the_way_back_carries_deletions() {
 
     lock(new, "released", "delete");
     new.put("/v1/kv/revoked", "1");
-    send(
-        new.http(),
-        "PUT",
-        "/v1/config",
-        &json!({"Kind": "service-defaults", "Name": "web"}),
-    );
+    let source =
+        json!({"Name": "a", "Permissions": [{"Action": "allow", "HTTP": {"PathPrefix": "/"}}]});
+    for entry in [
+        json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
+        json!({"Kind": "service-intentions", "Name": "web", "Sources": [source]}),
+    ] {
+        send(new.http(), "PUT", "/v1/config", &entry);
+    }
     let preview = migrate(&cluster, &["-prune", "-dry-run"]).success();
     assert!(
         preview.contains("keys: no longer in the old cluster: revoked"),

@@ -41,7 +41,7 @@ fn maintain(secure: &Secure, id: &str, is_on: bool) {
     );
 }
 
-/// Deletes a key, a token and a config entry, and returns the secret of a new token.
+/// Deletes a key, a token and a config entry, adds a query, and returns the secret of a new token.
 fn change(secure: &Secure, data: &Data) -> String {
     let own = cli(secure, &data.token, &["acl", "token", "read", "-self"]).success();
     let accessor = own.split_whitespace().nth(1).expect("an accessor ID");
@@ -52,6 +52,11 @@ fn change(secure: &Secure, data: &Data) -> String {
     ] {
         secure.write("DELETE", &format!("/v1/{path}"), &Value::Null);
     }
+    secure.write(
+        "POST",
+        "/v1/query",
+        &json!({"Name": "later", "Service": {"Service": "web"}}),
+    );
     secure.create_token("later", r#"key_prefix "" { policy = "read" }"#)
 }
 
@@ -59,6 +64,9 @@ fn change(secure: &Secure, data: &Data) -> String {
 fn assert_changed(secure: &Secure, data: &Data, token: &str) {
     let get = |token: &str, key: &str| cli(secure, token, &["kv", "get", key]);
     get(token, "app/.env").success();
+    secure
+        .get("/v1/query/later/explain")
+        .expect("the new query");
     assert!(get(token, "other").failure().contains("No key exists"));
     assert!(get(&data.token, "app/.env").failure().contains("403"));
     for path in ["/v1/config/service-defaults", "/v1/session/list"] {

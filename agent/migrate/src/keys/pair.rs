@@ -105,7 +105,7 @@ pub(crate) fn path(key: &str) -> String {
 
 /// The part of a key before its first unusual character. Consul refuses URLs whose path has characters that do not print,
 /// such as control characters, even if they are escaped.
-pub(crate) fn printable_part(key: &str) -> &str {
+fn printable_part(key: &str) -> &str {
     let is_usual = |c: char| c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric();
     let end = key.find(|c| !is_usual(c));
     &key[..end.unwrap_or(key.len())]
