@@ -24,6 +24,9 @@ const COUNTERS: [&str; 8] = [
 ];
 const COUNTING_HEADERS: [&str; 3] = ["age", "x-consul-index", "x-consul-lastcontact"];
 
+/// Ends of the names of maps whose keys are chosen by users.
+const FREE_MAPS: [&str; 2] = ["Meta", "/Config"];
+
 /// Characters of a value that are printed.
 const SHOWN: usize = 400;
 
@@ -164,7 +167,7 @@ fn compare(
                 );
             }
         }
-        _ if means_the_same(consul, agent) => {}
+        _ if means_the_same(field, consul, agent) => {}
         _ => found.push(Difference {
             field: if field.is_empty() { "/" } else { field }.to_owned(),
             consul: consul.cloned(),
@@ -227,12 +230,14 @@ fn essence(value: &Value) -> Value {
     }
 }
 
-/// Whether two values mean the same: numbers can be written in several ways, and Consul's `null` is an empty list or
-/// object.
-fn means_the_same(consul: Option<&Value>, agent: Option<&Value>) -> bool {
+/// Whether two values mean the same: numbers can be written in several ways, and Consul's `null` is an empty list or one
+/// of the [`FREE_MAPS`]. In any other object, a typed client may require certain keys.
+fn means_the_same(field: &str, consul: Option<&Value>, agent: Option<&Value>) -> bool {
     match (consul, agent) {
         (Some(Value::Null), Some(Value::Array(elements))) => elements.is_empty(),
-        (Some(Value::Null), Some(Value::Object(fields))) => fields.is_empty(),
+        (Some(Value::Null), Some(Value::Object(fields))) => {
+            fields.is_empty() && FREE_MAPS.iter().any(|name| field.ends_with(name))
+        }
         (Some(Value::Number(consul)), Some(Value::Number(agent))) => {
             consul == agent
                 || (consul.is_f64() != agent.is_f64() && consul.as_f64() == agent.as_f64())
@@ -371,6 +376,12 @@ mod tests {
             (&found[2].consul, &found[2].agent),
             (&Some(json!(2)), &None)
         );
+    }
+
+    #[test]
+    fn null_is_an_empty_object_only_where_users_choose_the_keys() {
+        let is_same = |field| means_the_same(field, Some(&Value::Null), Some(&json!({})));
+        assert!(is_same("/0/NodeMeta") && !is_same("/0/TaggedAddresses"));
     }
 
     #[test]
