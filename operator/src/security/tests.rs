@@ -348,7 +348,8 @@ fn a_damaged_secret_names_the_key_without_its_value() {
     for key in data.keys() {
         let mut less = data.clone();
         less.remove(key);
-        let optional = key.starts_with("signer") || key.starts_with("client.crt");
+        let optional =
+            key.starts_with("signer") || key.starts_with("client.crt") || key == "tokens.json";
         match ClusterSecrets::read(&annotations, &less) {
             Ok(_) => assert!(optional, "{key}"),
             Err(why) => assert!(why.to_string().contains(key.as_str()), "{key}: {why}"),

@@ -234,7 +234,7 @@ fn a_stall_shows_in_three_conditions() {
 }
 
 #[test]
-fn what_is_impossible_shows_in_one_condition_and_leaves_the_cluster_ready() {
+fn what_is_impossible_shows_in_one_condition_and_only_a_refusal_ends_the_readiness() {
     let refuse = |object: &str| Problem::refused(object.into(), "no", Blocks::Nothing);
     let with = |before: Option<&ConsulClusterStatus>, problems: Option<&[Problem]>| {
         let mut status = of(&healthy(), before.cloned());
@@ -247,7 +247,7 @@ fn what_is_impossible_shows_in_one_condition_and_leaves_the_cluster_ready() {
     let two = [refuse("Service a"), refuse("Service b")];
     let status = with(Some(&fine), Some(&two));
     assert_eq!(said(&status, "ObjectsApplied"), ("False", "Refused"));
-    assert_eq!(said(&status, "Ready"), ("True", "UpToDate"));
+    assert_eq!(said(&status, "Ready"), ("False", "Refused"));
     assert_eq!(said(&status, "Stalled").0, "False");
     assert!(
         status
@@ -263,6 +263,8 @@ fn what_is_impossible_shows_in_one_condition_and_leaves_the_cluster_ready() {
     assert_eq!(later.conditions.last(), Some(condition));
     assert_eq!(with(None, None).conditions.len(), 7);
     let shrunk = Problem::volumes_cannot_shrink("c", "2Gi", "1Gi");
+    let harmless = with(None, Some(std::slice::from_ref(&shrunk)));
+    assert_eq!(said(&harmless, "Ready"), ("True", "UpToDate"));
     let mixed = with(None, Some(&[refuse("Service a"), shrunk]));
     assert_eq!(said(&mixed, "ObjectsApplied").1, "SeveralProblems");
 }

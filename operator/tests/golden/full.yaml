@@ -384,6 +384,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/$(POD_NUMBER)-live.json
+        - -config-file=/consul/revision/$(POD_NUMBER).json
         - -config-dir=/consul/config
         - -datacenter=east
         - -retry-join=demo-server.prod.svc
@@ -403,6 +405,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom:
         - configMapRef:
             name: demo-bootstrap-permit
@@ -424,8 +430,11 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -454,6 +463,20 @@ spec:
       - name: config
         configMap:
           name: demo-config
+      - name: consul-revision
+        configMap:
+          name: demo-config-103b132387
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       imagePullSecrets:
       - name: pull
       tolerations:
@@ -523,7 +546,6 @@ metadata:
     blockOwnerDeletion: true
   annotations:
     consulcluster.dev/resizable-revisions: 103b132387 a5e64b8bf3
-    consulcluster.dev/extra-args: 11..13
 spec:
   serviceName: demo-server
   replicas: 3
@@ -568,6 +590,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/$(POD_NUMBER)-live.json
+        - -config-file=/consul/revision/$(POD_NUMBER).json
         - -config-dir=/consul/config
         - -datacenter=east
         - -retry-join=demo-server.prod.svc
@@ -593,6 +617,10 @@ spec:
               name: demo-config
               key: AGENT_SET_ASIDE_CLUSTER
               optional: true
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom: []
         ports:
         - name: http
@@ -611,8 +639,11 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -659,6 +690,20 @@ spec:
       - name: config
         configMap:
           name: demo-config
+      - name: consul-revision
+        configMap:
+          name: demo-config-103b132387
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       imagePullSecrets:
       - name: pull
       tolerations:
@@ -768,6 +813,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/agent-live.json
+        - -config-file=/consul/revision/agent.json
         - -config-dir=/consul/config
         - -datacenter=east
         - -retry-join=demo-server.prod.svc
@@ -787,6 +834,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom: []
         ports:
         - name: http
@@ -802,8 +853,11 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -848,6 +902,20 @@ spec:
           name: demo-config
       - name: data
         emptyDir: {}
+      - name: consul-revision
+        configMap:
+          name: demo-config-1577812f89
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       imagePullSecrets:
       - name: pull
       tolerations:
@@ -918,6 +986,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/agent-live.json
+        - -config-file=/consul/revision/agent.json
         - -config-dir=/consul/config
         - -datacenter=east
         - -retry-join=demo-server.prod.svc
@@ -937,6 +1007,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: spec.nodeName
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom: []
         ports:
         - name: http
@@ -952,8 +1026,11 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -998,6 +1075,20 @@ spec:
           name: demo-config
       - name: data
         emptyDir: {}
+      - name: consul-revision
+        configMap:
+          name: demo-config-b75cfc2f30
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       imagePullSecrets:
       - name: pull
       tolerations:

@@ -1,7 +1,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: demo-image-4648c2d081
+  name: demo-image-3da4e42e65
   namespace: prod
   labels:
     app.kubernetes.io/instance: demo
@@ -46,6 +46,9 @@ spec:
       - name: config
         configMap:
           name: demo-config
+          items:
+          - key: unchecked-08f44b07b5
+            path: agent.json
       - name: secure
         secret:
           secretName: demo-server-secure
@@ -79,6 +82,7 @@ spec:
           value: https://localhost:8501
         - name: CONSUL_CACERT
           value: /consul/secure/ca.pem
+        terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
         - name: data
           mountPath: /consul/data
@@ -97,7 +101,6 @@ spec:
             - ALL
           seccompProfile:
             type: RuntimeDefault
-        terminationMessagePolicy: FallbackToLogsOnError
         args:
         - validate
         - -report=/dev/termination-log

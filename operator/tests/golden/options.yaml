@@ -404,6 +404,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/$(POD_NUMBER)-live.json
+        - -config-file=/consul/revision/$(POD_NUMBER).json
         - -config-dir=/consul/config
         - -datacenter=dc1
         - -retry-join=demo-server.prod.svc
@@ -427,6 +429,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['zone']
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom:
         - configMapRef:
             name: demo-bootstrap-permit
@@ -448,11 +454,14 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
           readOnly: true
         - name: rules
           mountPath: /etc/rules
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -488,6 +497,20 @@ spec:
       - name: rules
         configMap:
           name: rules
+      - name: consul-revision
+        configMap:
+          name: demo-config-82d5331030
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -542,8 +565,6 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
-  annotations:
-    consulcluster.dev/extra-args: 0..0
 spec:
   serviceName: demo-server
   replicas: 3
@@ -586,6 +607,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/$(POD_NUMBER)-live.json
+        - -config-file=/consul/revision/$(POD_NUMBER).json
         - -config-dir=/consul/config
         - -datacenter=dc1
         - -retry-join=demo-server.prod.svc
@@ -615,6 +638,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['zone']
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom: []
         ports:
         - name: http
@@ -633,11 +660,14 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
           readOnly: true
         - name: rules
           mountPath: /etc/rules
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -691,6 +721,20 @@ spec:
       - name: rules
         configMap:
           name: rules
+      - name: consul-revision
+        configMap:
+          name: demo-config-82d5331030
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -785,6 +829,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/agent-live.json
+        - -config-file=/consul/revision/agent.json
         - -config-dir=/consul/config
         - -datacenter=dc1
         - -retry-join=demo-server.prod.svc
@@ -808,6 +854,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['zone']
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom: []
         ports:
         - name: http
@@ -823,11 +873,14 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
           readOnly: true
         - name: rules
           mountPath: /etc/rules
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -877,6 +930,20 @@ spec:
       - name: rules
         configMap:
           name: rules
+      - name: consul-revision
+        configMap:
+          name: demo-config-248d5017c4
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -945,6 +1012,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/agent-live.json
+        - -config-file=/consul/revision/agent.json
         - -config-dir=/consul/config
         - -datacenter=dc1
         - -retry-join=demo-server.prod.svc
@@ -968,6 +1037,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['zone']
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom: []
         ports:
         - name: http
@@ -983,11 +1056,14 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
           readOnly: true
         - name: rules
           mountPath: /etc/rules
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -1037,6 +1113,20 @@ spec:
       - name: rules
         configMap:
           name: rules
+      - name: consul-revision
+        configMap:
+          name: demo-config-f4037ba4c8
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

@@ -237,6 +237,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/$(POD_NUMBER)-live.json
+        - -config-file=/consul/revision/$(POD_NUMBER).json
         - -config-dir=/consul/config
         - -datacenter=dc1
         - -retry-join=demo-server.prod.svc
@@ -254,6 +256,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom:
         - configMapRef:
             name: demo-bootstrap-permit
@@ -275,8 +281,11 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -300,6 +309,20 @@ spec:
       - name: config
         configMap:
           name: demo-config
+      - name: consul-revision
+        configMap:
+          name: demo-config-2fc03f31a8
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -354,8 +377,6 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
-  annotations:
-    consulcluster.dev/extra-args: 0..0
 spec:
   serviceName: demo-server
   replicas: 3
@@ -398,6 +419,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/$(POD_NUMBER)-live.json
+        - -config-file=/consul/revision/$(POD_NUMBER).json
         - -config-dir=/consul/config
         - -datacenter=dc1
         - -retry-join=demo-server.prod.svc
@@ -421,6 +444,10 @@ spec:
               name: demo-config
               key: AGENT_SET_ASIDE_CLUSTER
               optional: true
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom: []
         ports:
         - name: http
@@ -439,8 +466,11 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -482,6 +512,20 @@ spec:
       - name: config
         configMap:
           name: demo-config
+      - name: consul-revision
+        configMap:
+          name: demo-config-2fc03f31a8
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:

@@ -338,6 +338,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/$(POD_NUMBER)-live.json
+        - -config-file=/consul/revision/$(POD_NUMBER).json
         - -config-dir=/consul/config
         - -datacenter=dc1
         - -retry-join=demo-server.prod.svc
@@ -362,6 +364,10 @@ spec:
           value: https://localhost:8501
         - name: CONSUL_CACERT
           value: /consul/secure/ca.pem
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom:
         - configMapRef:
             name: demo-bootstrap-permit
@@ -383,11 +389,14 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
           readOnly: true
         - name: secure
           mountPath: /consul/secure
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -415,6 +424,20 @@ spec:
         secret:
           secretName: demo-server-secure
           defaultMode: 288
+      - name: consul-revision
+        configMap:
+          name: demo-config-0a9d747248
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -469,8 +492,6 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
-  annotations:
-    consulcluster.dev/extra-args: 0..0
 spec:
   serviceName: demo-server
   replicas: 3
@@ -513,6 +534,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/$(POD_NUMBER)-live.json
+        - -config-file=/consul/revision/$(POD_NUMBER).json
         - -config-dir=/consul/config
         - -datacenter=dc1
         - -retry-join=demo-server.prod.svc
@@ -543,6 +566,10 @@ spec:
           value: https://localhost:8501
         - name: CONSUL_CACERT
           value: /consul/secure/ca.pem
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom: []
         ports:
         - name: https
@@ -561,11 +588,14 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
           readOnly: true
         - name: secure
           mountPath: /consul/secure
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -611,6 +641,20 @@ spec:
         secret:
           secretName: demo-server-secure
           defaultMode: 288
+      - name: consul-revision
+        configMap:
+          name: demo-config-0a9d747248
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -705,6 +749,8 @@ spec:
         - -advertise=$(POD_IP)
         - -client=0.0.0.0
         - -data-dir=/consul/data
+        - -config-file=/consul/revision/agent-live.json
+        - -config-file=/consul/revision/agent.json
         - -config-dir=/consul/config
         - -datacenter=dc1
         - -retry-join=demo-server.prod.svc
@@ -729,6 +775,10 @@ spec:
           value: https://localhost:8501
         - name: CONSUL_CACERT
           value: /consul/secure/ca.pem
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         envFrom: []
         ports:
         - name: https
@@ -744,11 +794,14 @@ spec:
         volumeMounts:
         - name: data
           mountPath: /consul/data
-        - name: config
+        - name: consul-orders
           mountPath: /consul/config
           readOnly: true
         - name: secure
           mountPath: /consul/secure
+          readOnly: true
+        - name: consul-revision
+          mountPath: /consul/revision
           readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
@@ -796,6 +849,20 @@ spec:
           defaultMode: 288
       - name: data
         emptyDir: {}
+      - name: consul-revision
+        configMap:
+          name: demo-config-b13975408d
+      - name: consul-orders
+        configMap:
+          name: demo-config
+          items:
+          - key: recovery.json
+            path: recovery.json
+          - key: clone.json
+            path: clone.json
+          - key: moved
+            path: moved
+          optional: true
   updateStrategy:
     type: OnDelete
   podManagementPolicy: Parallel
