@@ -14,7 +14,7 @@ use agent_acl::login::{
     AuthMethodConfig, Claims, Identity, Jwt, JwtError, JwtHeader, Login, LoginResponse, Source,
     apply_binding_rules, identity_of, token_name,
 };
-use agent_state::{ANONYMOUS_ACCESSOR, AclCommand, AclMethod, Command, Outcome, Store};
+use agent_state::{ANONYMOUS_ACCESSOR, AclCommand, AclMethod, Command, Feature, Outcome, Store};
 
 mod key_sets;
 mod oidc;
@@ -156,7 +156,7 @@ impl Server {
         drop(store);
         let ids = (env.random.uuid(), env.random.uuid());
         let mut token = login.token(method, bound, ids, env.clock.unix_ms());
-        if self.acl_duty.supports_names() {
+        if node.servers_support(Feature::TokenNames.tag()) {
             token.name = token_name(method, identity);
         }
         if !token.local && config.copies_tokens() {

@@ -10,7 +10,7 @@ use crate::node::{Error, Node, ReadOptions, Reply, Server};
 use crate::rpc::{Answer as RpcAnswer, Request};
 use agent_acl::replication::{ReplicationStatus, Rows, steps};
 use agent_state::{
-    AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Query,
+    AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Feature, Query,
     TokenFilter,
 };
 
@@ -98,7 +98,7 @@ async fn replicate_acl(
         true => tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?,
         false => (Vec::new(), 0),
     };
-    if !server.acl_duty.supports_names() {
+    if !node.servers_support(Feature::TokenNames.tag()) {
         let named = tokens.iter_mut().filter(|token| !token.name.is_empty());
         named.for_each(|token| Arc::make_mut(token).name.clear());
     }
