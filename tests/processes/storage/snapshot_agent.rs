@@ -143,3 +143,15 @@ fn a_file_of_consuls_settings_saves_to_s3_and_a_prefix_comes_back_from_there() {
     assert!(partial.stdout.contains("holds them: app/a"), "{partial:?}");
     assert_eq!(partial.code, Some(3));
 }
+
+#[test]
+fn the_new_snapshot_is_not_deleted_under_another_name() {
+    let cluster = server();
+    let [new, old] = ["x.snap", "./x.snap"].map(|name| cluster.path(name).display().to_string());
+    let output = cluster["A"].cli(&["snapshot", "save", "-delete", &old, &new]);
+    assert!(
+        output.stderr.contains("it is the new snapshot"),
+        "{output:?}"
+    );
+    assert!(Path::new(&new).exists());
+}

@@ -148,6 +148,25 @@ impl Location {
         })
     }
 
+    /// Whether deleting this location would delete `other`, which exists.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Location::File(path), Location::File(other)) => {
+                !path.is_symlink()
+                    && fs::canonicalize(path)
+                        .is_ok_and(|path| fs::canonicalize(other).ok() == Some(path))
+            }
+            (
+                Location::Object { s3, key },
+                Location::Object {
+                    s3: other,
+                    key: other_key,
+                },
+            ) => s3.address(key) == other.address(other_key),
+            _ => false,
+        }
+    }
+
     /// Deletes the snapshot. It is no error if there is none.
     pub(super) async fn delete(&self) -> Result<(), String> {
         match self {

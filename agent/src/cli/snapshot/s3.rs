@@ -87,6 +87,11 @@ impl S3 {
         format!("s3://{}/{key}", self.bucket.name())
     }
 
+    /// The URL that requests for an object go to.
+    pub(super) fn address(&self, key: &str) -> Url {
+        self.bucket.object_url(key)
+    }
+
     /// Gets an object.
     pub(super) async fn get(&self, key: &str) -> Result<Bytes, String> {
         let sign = |keys: &Credentials| signed(self.bucket.get_object(Some(keys), key), &[]);

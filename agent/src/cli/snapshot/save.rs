@@ -122,7 +122,12 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             writeln!(io.out, "Did not delete {text}: the report is full")?;
             continue;
         }
-        match location.delete().await {
+        let deleted = if location.is_same(&target) {
+            Err("it is the new snapshot".to_owned())
+        } else {
+            location.delete().await
+        };
+        match deleted {
             Ok(()) => {
                 writeln!(io.out, "Deleted {text}")?;
                 report.deleted.push(text.clone());
