@@ -103,3 +103,12 @@ fn decode(bytes: &Bytes) -> Result<(About, Store), String> {
         .map_err(|error| format!("the state in the snapshot cannot be read: {error}"))?;
     Ok((about, store))
 }
+
+/// Does slow work on another thread, so that the snapshot agent renews its session meanwhile.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| error.to_string())?
+}

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::s3::{Retries, S3};
-use super::{S3Flags, decode, sha256};
+use super::{S3Flags, blocking, decode, sha256};
 use crate::cli::Io;
 use agent_client::archive::{self, ARCHIVE_BYTES_MAX, About};
 use agent_env::{OsRandom, Random as _, UnfinishedFile, bounded_file};
@@ -119,9 +119,14 @@ impl Location {
     /// Reads the whole snapshot.
     pub(super) async fn read(&self) -> Result<Bytes, String> {
         match self {
-            Location::File(path) => bounded_file::read_up_to(path, ARCHIVE_BYTES_MAX as u64)
-                .map(Bytes::from)
-                .map_err(|error| error.to_string()),
+            Location::File(path) => {
+                let path = path.clone();
+                blocking(move || {
+                    let read = bounded_file::read_up_to(path, ARCHIVE_BYTES_MAX as u64);
+                    read.map(Bytes::from).map_err(|error| error.to_string())
+                })
+                .await
+            }
             Location::Object { s3, key } => s3.get(key).await,
         }
     }
@@ -135,9 +140,16 @@ impl Location {
     ) -> Result<Written, String> {
         let wanted = sha256(&bytes);
         let (about, left_over) = match self {
-            Location::File(path) => (write_file(path, bytes, &wanted, folders)?, None),
+            Location::File(path) => {
+                let (path, wanted) = (path.clone(), wanted.clone());
+                (
+                    blocking(move || write_file(&path, bytes, &wanted, folders)).await?,
+                    None,
+                )
+            }
             Location::Object { s3, key } => {
-                let (about, _) = decode(&bytes)?;
+                let shared = bytes.clone();
+                let about = blocking(move || Ok(decode(&shared)?.0)).await?;
                 (about, write_object(s3, key, bytes, &wanted).await?)
             }
         };

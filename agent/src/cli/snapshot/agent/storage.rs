@@ -15,9 +15,9 @@ use uuid::Uuid;
 
 use super::settings::Settings;
 use crate::cli::Io;
-use crate::cli::snapshot::decode;
 use crate::cli::snapshot::location::Location;
 use crate::cli::snapshot::s3::{Retries, S3};
+use crate::cli::snapshot::{blocking, decode};
 
 /// Where snapshots are kept, and how many.
 pub(super) struct Storage {
@@ -100,12 +100,18 @@ impl Storage {
             .map_err(SaveError::NotStored)?;
         let mut numbers = self.list().await.map_err(SaveError::NotStored)?;
         let last = numbers.last().copied();
-        if let Some(last) =
-            last.filter(|last| self.newest.as_ref().is_none_or(|(known, _)| known != last))
-        {
-            // One that cannot be read equals nothing.
+        // Only a snapshot that is still intact is a reason to save none, so it is read unless it is known to differ.
+        let differs = |last: &u64| {
+            self.newest
+                .as_ref()
+                .is_some_and(|(number, known)| number == last && *known != digest)
+        };
+        if let Some(last) = last.filter(|last| !differs(last)) {
             let found = async { self.digest(self.location(last).read().await?).await };
             self.newest = found.await.ok().map(|(_, digest)| (last, digest));
+            if self.newest.is_none() {
+                self.clusters.remove(&last);
+            }
         }
         let said = match last.filter(|last| self.newest == Some((*last, digest.clone()))) {
             Some(last) => format!("The state has not changed since {}", name(last)),
@@ -171,12 +177,12 @@ impl Storage {
             return Ok(*known);
         }
         let bytes = self.location(number).read().await?;
-        let found = tokio::task::spawn_blocking(move || {
-            decode(&bytes)
+        let found = blocking(move || {
+            Ok(decode(&bytes)
                 .ok()
-                .map(|(_, store)| store.cluster_id().unwrap_or_default())
-        });
-        let found = found.await.map_err(|error| error.to_string())?;
+                .map(|(_, store)| store.cluster_id().unwrap_or_default()))
+        })
+        .await?;
         self.clusters.insert(number, found);
         Ok(found)
     }
@@ -217,11 +223,10 @@ impl Storage {
         }
     }
 
-    /// The cluster, and a digest of the rows that are worth a snapshot. Made on another thread, so that the session is
-    /// renewed meanwhile.
+    /// The cluster, and a digest of the rows that are worth a snapshot.
     async fn digest(&self, bytes: Bytes) -> Result<(Uuid, Vec<u8>), String> {
         let (lock_key, service) = self.own.clone();
-        let digest = tokio::task::spawn_blocking(move || {
+        blocking(move || {
             let (_, store) = decode(&bytes)?;
             let cluster = store.cluster_id().unwrap_or_default();
             let mut hash = Sha256::new_with_prefix(cluster);
@@ -240,8 +245,8 @@ impl Storage {
                 Ok::<_, Infallible>(())
             });
             Ok((cluster, hash.finalize().to_vec()))
-        });
-        digest.await.map_err(|error| error.to_string())?
+        })
+        .await
     }
 }
 
