@@ -50,7 +50,7 @@ const LEFT_OUT: &str = "Some objects in the Consul snapshot are not supported:";
 /// Connection settings for S3-compatible storage.
 #[derive(Debug, Default, Args)]
 struct S3Flags {
-    /// URL of the S3 server [environment: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, AWS_S3_ENDPOINT] [default: Amazon S3 in the region]
+    /// URL of the S3 server [environment: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL] [default: Amazon S3 in the region]
     #[arg(long)]
     aws_s3_endpoint: Option<String>,
     /// Region of the bucket [environment: AWS_REGION, AWS_DEFAULT_REGION] [default: us-east-1]

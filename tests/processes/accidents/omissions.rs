@@ -55,7 +55,7 @@ fn each_command_names_what_it_leaves_out() {
         ),
         (APP, "kv export", 0, "ACLs hide"),
         (APP, &restore("copy"), 3, "ACLs hide"),
-        (ROOT, &restore("typo/"), 1, "has no key"),
+        (ROOT, &restore("typo/"), 0, "has no key"),
         (ROOT, "kv undo long", 2, "xold"),
         (ROOT, "kv delete -recurse pg/", 0, ""),
         (ROOT, "kv undo -recurse -yes pg/", 3, "them: pg/delete\n"),
@@ -114,7 +114,7 @@ fn a_secondary_datacenter_has_its_own_history_of_entries() {
         &cluster,
         "",
         "config history -purge -datacenter=dc1",
-        3,
+        0,
         "for: dc2",
     );
     expect(

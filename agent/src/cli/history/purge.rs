@@ -5,7 +5,7 @@ use serde::de::IgnoredAny;
 
 use super::{Entries, Selection as _, Target};
 use crate::cli::omissions::Omissions;
-use crate::cli::{CommandResult, Failure, Io};
+use crate::cli::{CommandResult, Failure, Io, escape};
 use agent_client::{Client, Error};
 
 /// Purges the history, and says where the old values that the user may have meant are still readable.
@@ -30,10 +30,14 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
                 left.push(datacenter);
             }
         }
-        omissions.add_names(
-            "Each datacenter has its own history. Repeat this with -datacenter for",
-            &left,
-        );
+        // The request was for one datacenter, and has succeeded: a script may be going through all of them.
+        if !left.is_empty() {
+            writeln!(
+                io.out,
+                "Each datacenter has its own history. Repeat this with -datacenter for: {}",
+                escape::line(&left.join(", "))
+            )?;
+        }
     } else if !target.is_prefix && (name.ends_with('/') || !was_there) {
         let folder = Target {
             name: format!("{}/", name.trim_end_matches('/')),

@@ -24,7 +24,16 @@ pub(super) async fn restore(
     write!(io.out, "{omissions}")?;
     let partial = format!("Restored {count} keys from the snapshot, which may not be all.");
     if count == 0 {
-        let same = format!("No key with the prefix {prefix:?} differs from the snapshot.");
+        let same = if saved
+            .kv_entries()
+            .any(|entry| entry.key().starts_with(prefix))
+        {
+            format!("No key with the prefix {prefix:?} differs from the snapshot.")
+        } else {
+            format!(
+                "The snapshot has no key with the prefix {prefix:?}. 'agent snapshot inspect -kvdetails FILE' lists its prefixes."
+            )
+        };
         return omissions.finish(&same, &partial, io);
     }
     if !is_confirmed {
@@ -86,11 +95,6 @@ async fn compare(
     {
         let pair = pairs.entry(entry.key().to_owned()).or_default();
         pair[side] = Some(entry);
-    }
-    if pairs.is_empty() && omissions.is_empty() {
-        return Err(Failure::Message(format!(
-            "The snapshot has no key with the prefix {prefix:?}. 'agent snapshot inspect -kvdetails FILE' lists its prefixes"
-        )));
     }
     let (mut differences, mut locked) = (Vec::new(), Vec::new());
     for (name, pair) in pairs {

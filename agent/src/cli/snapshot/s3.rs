@@ -53,8 +53,7 @@ impl S3 {
             .aws_s3_endpoint
             .clone()
             .or_else(|| env("AWS_ENDPOINT_URL_S3"))
-            .or_else(|| env("AWS_ENDPOINT_URL"))
-            .or_else(|| env("AWS_S3_ENDPOINT"));
+            .or_else(|| env("AWS_ENDPOINT_URL"));
         // Amazon's certificates do not cover host names with a dot in the bucket's part.
         let in_path = given.is_some() || bucket.contains('.');
         let style = match flags.aws_s3_path_style.unwrap_or(in_path) {
@@ -362,12 +361,11 @@ mod tests {
         assert_eq!(access_key(&other).await, "a");
         let url = other.bucket.object_url("a/b");
         assert_eq!(url.as_str(), "http://minio:9000/bucket/a/b");
-        let of_consul = [KEYS[0], KEYS[1], ("AWS_S3_ENDPOINT", "http://minio")];
+        // Other programs use this variable of Consul's snapshot agent for other servers.
+        let foreign = [KEYS[0], KEYS[1], ("AWS_S3_ENDPOINT", "minio")];
         assert_eq!(
-            s3(&S3Flags::default(), &of_consul)
-                .expect("usable")
-                .endpoint,
-            "http://minio"
+            s3(&S3Flags::default(), &foreign).expect("usable").endpoint,
+            amazon.endpoint
         );
         let china = [KEYS[0], KEYS[1], ("AWS_DEFAULT_REGION", "cn-north-1")];
         let china = s3(&S3Flags::default(), &china).expect("usable");

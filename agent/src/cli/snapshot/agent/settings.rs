@@ -136,8 +136,12 @@ impl Settings {
             let mut values = Vec::new();
             flatten("", &file.to_json(), &mut values);
             for (key, value) in values {
+                let is_unset = ["", "false"].contains(&value.as_str());
                 // The agent's own configuration may be in the same directory or file.
                 let Some(mut name) = key.strip_prefix("snapshot_agent.") else {
+                    if is_unset {
+                        continue;
+                    }
                     if BLOCKS.iter().any(|block| key.starts_with(*block)) {
                         let place = file.place(&key);
                         return Err(Failure::Message(format!(
@@ -160,7 +164,7 @@ impl Settings {
                 }
                 match KEYS.iter().find(|(known, _)| *known == name) {
                     Some((_, flag)) => all.push(format!("-{flag}={value}")),
-                    None if ["", "false"].contains(&value.as_str()) => {}
+                    None if is_unset => {}
                     None if IGNORED.iter().any(|known| name.starts_with(known)) => {
                         io.warn(format!("{}: {key} has no effect", path.display()));
                     }

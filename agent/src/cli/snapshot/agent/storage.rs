@@ -64,6 +64,10 @@ impl Storage {
                 .aws_secret_access_key
                 .clone()
                 .or_else(|| (io.env)(name)),
+            // The name in Consul's snapshot agent.
+            "AWS_ENDPOINT_URL_S3" => [name, "AWS_ENDPOINT_URL", "AWS_S3_ENDPOINT"]
+                .into_iter()
+                .find_map(|name| agent_cloud::variable(io.env, name)),
             _ => (io.env)(name),
         };
         let place = match &settings.aws_s3_bucket {
