@@ -358,6 +358,8 @@ impl Store {
         saved.tables.history = history::History::default();
         saved.tables.revisions = revisions::Revisions::default();
         saved.tables.session_checks = false;
+        // The parts of an unfinished restore could make the file too large to restore.
+        saved.tables.staging = None;
         saved.tables.last_index = self.state_index();
         saved.tables.index_offset = 0;
         saved

@@ -110,6 +110,12 @@ async fn leader_contact<A: Api>(server: &Server<A>, request: &Request) -> Result
     }
 }
 
+/// The highest index that clients of this cluster can know. That of [`Query::Noop`] lacks the offset of earlier restores.
+async fn state_index<A: Api>(server: &Server<A>, request: &Request) -> Result<u64, Error> {
+    let (reply, _) = reply_now(server, &request.params, Query::Txn(Vec::new())).await?;
+    Ok(reply.index)
+}
+
 /// Restores nothing, but continues far above the index of another cluster, whose clients are going to move here.
 async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     let other = request
@@ -118,8 +124,8 @@ async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<
         .and_then(|text| text.parse().ok());
     let other =
         other.ok_or_else(|| Error::bad_request("Invalid index-above: expected an index"))?;
-    let (own, _) = reply_now(server, &request.params, Query::Noop).await?;
-    if let Some(above) = floor_above_running(other, own.index) {
+    let own = state_index(server, request).await?;
+    if let Some(above) = floor_above_running(other, own) {
         if !server.api().servers_support(Feature::IndexOffset.tag()) {
             return Err(Error::bad_request(
                 "a server runs a release before 0.4.0: upgrade it first",
@@ -136,7 +142,7 @@ async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<
 /// reaches the Raft log.
 async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
     // An unknown datacenter is reported before a large archive has arrived, and whatever the archive is.
-    let (own, _) = reply_now(server, &request.params, Query::Noop).await?;
+    let index = state_index(server, &request).await?;
     let body = request.body_within(ARCHIVE_BYTES_MAX, None, ARRIVAL_TIME_MAX);
     let body = body.await.map_err(|error| match error.status {
         StatusCode::PAYLOAD_TOO_LARGE => Error {
@@ -174,7 +180,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
             Answer::ClusterId(id) => id,
             _ => None,
         },
-        index: own.index,
+        index,
         unix_ms: server.unix_ms(),
     };
     let id = server.random().uuid();

@@ -110,6 +110,25 @@ async fn a_restore_raises_the_indexes_only_if_all_servers_can() {
 }
 
 #[tokio::test]
+async fn a_restore_of_an_own_snapshot_does_not_raise_the_indexes_again() {
+    let bench = TestServer::new();
+    bench
+        .put("/v1/snapshot?index-above=5", "")
+        .await
+        .is(200, "");
+    let saved = bench.fake.shared.load().without_history();
+    let (state, index) = (saved.encode(), saved.last_index());
+    let snapshot = archive::write(
+        &About::new(1, index, 3, state.len() as u64),
+        vec![state.into()],
+    )
+    .concat();
+    bench.put("/v1/snapshot", &snapshot).await.is(200, "");
+    // One part, and the commit.
+    assert_eq!(bench.fake.shared.load().state_index(), index + 2);
+}
+
+#[tokio::test]
 async fn an_unknown_datacenter_is_reported_before_the_archive_is_read() {
     let bench = TestServer::new();
     let refused = bench.put("/v1/snapshot?dc=dc9", "").await;

@@ -254,6 +254,7 @@ impl Operation {
             Query::History => return exempt("Internal.History"),
             // They return only an index or an id.
             Query::Noop | Query::ClusterId => return exempt("Status.Ping"),
+            Query::Txn(ops) if ops.is_empty() => return exempt("Txn.Read"),
             Query::Revisions(_) => "History.Get",
             Query::KvGet { .. } => "KVS.Get",
             Query::KvList { .. } => "KVS.List",

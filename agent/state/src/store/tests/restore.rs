@@ -171,4 +171,8 @@ fn a_write_from_an_agent_with_a_wrong_clock_ends_no_restore() {
     assert_eq!(proposed.command, ahead.command);
     f.store.apply(2, &proposed);
     assert!(f.store.tables.staging.is_some());
+    assert!(
+        f.store.without_history().tables.staging.is_none(),
+        "a backup has no parts"
+    );
 }
