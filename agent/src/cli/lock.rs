@@ -15,6 +15,7 @@ use super::api::{ApiFlags, IgnoredStale};
 use super::child_process::{self, RunningCommand, StopSignals};
 use super::{CommandResult, Failure, Io, flags, ignored};
 use agent_client::{Client, Error, KvPair, KvPut, Response, escape_path};
+use agent_state::Behavior;
 use agent_types::duration::GoDuration;
 
 mod leadership;
@@ -167,7 +168,13 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         "" => format!("Consul lock for '{}' at '{key}'", command.join(" ")),
         name => name.to_owned(),
     };
-    let session = create_session(&client, &name).await;
+    // Nobody else would delete the key of a contender that is killed.
+    let behavior = if flags.n == 1 {
+        Behavior::Release
+    } else {
+        Behavior::Delete
+    };
+    let session = create_session(&client, &name, behavior).await;
     let session = session.map_err(Failure::because("Lock setup failed"))?;
     let renewal = Renewal::start(client.clone(), &session, created);
     let signals = StopSignals::listen().map_err(Failure::because("Cannot handle signals"))?;
@@ -199,13 +206,13 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     result
 }
 
-async fn create_session(client: &Client, name: &str) -> Result<String, Error> {
+async fn create_session(client: &Client, name: &str, behavior: Behavior) -> Result<String, Error> {
     #[derive(Deserialize)]
     struct Created {
         #[serde(rename = "ID")]
         id: String,
     }
-    let body = json!({"Name": name, "TTL": agent_types::duration::print(SESSION_TTL)});
+    let body = json!({"Name": name, "Behavior": behavior, "TTL": agent_types::duration::print(SESSION_TTL)});
     let created = client
         .put_json("/v1/session/create", Bytes::from(body.to_string()))
         .await;

@@ -386,6 +386,14 @@ fn a_snapshot_that_is_too_large_for_the_servers_is_not_sent() {
 }
 
 #[test]
+fn the_key_of_a_semaphores_contender_ends_with_its_session() {
+    for (limit, behavior) in [(1, "release"), (2, "delete")] {
+        let ran = ran(&format!("lock -n={limit} job true"), &[(403, "")]);
+        assert!(ran.bodies[0].contains(behavior), "{ran:?}");
+    }
+}
+
+#[test]
 fn monitor_prints_until_the_agent_goes() {
     let followed = ran("monitor -log-level=debug -log-json", &[(200, "one\ntwo\n")]);
     assert_eq!((followed.code, followed.out.as_str()), (1, "one\ntwo\n"));

@@ -4,6 +4,7 @@ use tokio::time::Instant;
 
 use super::{Lock, Renewal, create_session};
 use agent_client::Client;
+use agent_state::Behavior;
 
 /// Failed queries in a row after which the lock counts as lost.
 const MONITOR_RETRIES: u32 = 3;
@@ -18,7 +19,7 @@ impl Leadership {
     /// Creates the session.
     pub(in crate::cli) async fn new(client: &Client, key: &str) -> Result<Self, String> {
         let created = Instant::now();
-        let session = create_session(client, &format!("Lock at '{key}'")).await;
+        let session = create_session(client, &format!("Lock at '{key}'"), Behavior::Release).await;
         let session = session.map_err(|error| format!("cannot create a session: {error}"))?;
         Ok(Self {
             renewal: Renewal::start(client.clone(), &session, created),
