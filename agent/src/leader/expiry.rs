@@ -16,6 +16,9 @@ const TOMBSTONE_AGE: Duration = Duration::from_secs(15 * 60);
 /// Time between two searches for old tombstones, so that one command removes many.
 const TOMBSTONE_INTERVAL: Duration = Duration::from_secs(30);
 
+/// Size of the keys after which a command ends no more lock delays. One session can hold more than fits into a log entry.
+const DELAYED_KEYS_BYTES_MAX: usize = 256 << 10;
+
 /// Expiry times during one leadership.
 pub(super) struct Expiry {
     timers: Arc<SessionTimers>,
@@ -93,6 +96,12 @@ impl Expiry {
             self.delays.insert(key, end);
         }
         let due = self.delays.iter().filter(|(_, end)| **end <= now);
+        let mut bytes = 0;
+        let due = due.take_while(|(delayed, _)| {
+            let fits = bytes < DELAYED_KEYS_BYTES_MAX;
+            bytes += delayed.key.len();
+            fits
+        });
         let ended: Vec<_> = due.map(|(key, _)| key.clone()).collect();
         (!ended.is_empty()).then_some(ended)
     }
@@ -180,6 +189,19 @@ mod tests {
         apply(&mut store, due.unwrap());
         assert_eq!(expiry.next_command(&store, now + 2 * DELAY, 0), None);
         assert_eq!(store.lock_delays().count(), 0);
+    }
+
+    #[test]
+    fn many_lock_delays_end_in_commands_of_bounded_size() {
+        let long = "a".repeat(DELAYED_KEYS_BYTES_MAX);
+        let (mut store, now) = (store_with_lock_delays(&[&long, "b"]), Instant::now());
+        let mut expiry = expiry(now);
+        assert_eq!(expiry.next_command(&store, now, 0), None);
+        for left in [1, 0] {
+            let due = expiry.next_command(&store, now + DELAY, 0).unwrap();
+            apply(&mut store, due);
+            assert_eq!(store.lock_delays().count(), left);
+        }
     }
 
     #[test]
