@@ -86,7 +86,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "snapshot",
         Differs,
-        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; Consul's binary saves and restores ours, and cannot inspect them; `decode` prints the objects of the API; `agent` has flags of its own and no configuration file; `restore -prefix` is ours",
+        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; Consul's binary saves and restores ours, and cannot inspect them; `decode` prints the objects of the API; `agent` has one destination, a directory or S3; `restore -prefix` is ours",
     ),
     (
         "status",

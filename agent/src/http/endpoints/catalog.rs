@@ -2,7 +2,7 @@
 
 pub(crate) mod bodies;
 mod check_definition;
-mod external_node;
+pub(super) mod external_node;
 mod service_names;
 
 use std::collections::BTreeMap;

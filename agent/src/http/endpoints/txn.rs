@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use uuid::Uuid;
 
 use super::catalog::bodies::{CheckBody, ServiceBody};
-use super::catalog::unexpected;
+use super::catalog::{external_node, unexpected};
 use super::session::parse_id;
 use crate::http::blocking::{BodyMeta, check_scope, read_now, reply_now, set_leader_headers};
 use crate::http::error::Error;
@@ -20,8 +20,8 @@ use crate::http::unknown_fields::UnknownFields;
 use crate::http::views::{CheckView, NodeService, with_nulls};
 use crate::http::{Api, Server, Settings, key_names};
 use agent_state::{
-    Answer, CatalogVerb, Command, KvCommand, KvEntry, KvOp, KvRead, KvWrite, Node, Outcome, Query,
-    TxnError, TxnOp, TxnResult,
+    Answer, CatalogVerb, KvCommand, KvEntry, KvOp, KvRead, KvWrite, Node, Outcome, Query, TxnError,
+    TxnOp, TxnResult,
 };
 use agent_types::go_base64;
 
@@ -60,6 +60,12 @@ pub(crate) async fn handle<A: Api>(
 }
 
 fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), String> {
+    // Go encodes a list that nothing was added to as null.
+    let body = if body.trim_ascii() == b"null" {
+        b"[]".as_slice()
+    } else {
+        body
+    };
     let (bodies, unknown): (Vec<OpBody>, _) =
         json::parse_with_unknown(body, super::catalog::bodies::IGNORED_FIELDS)?;
     // Whoever misspells the key of a tree does not mean all keys.
@@ -81,7 +87,7 @@ async fn run<A: Api>(
     if ops.iter().all(TxnOp::is_read) {
         return read(server, request, ops).await;
     }
-    match server.propose(Command::Txn(ops)).await? {
+    match external_node::transact(server, ops).await? {
         Outcome::Txn(results) => Ok(done(server, request, &results, None)),
         Outcome::TxnFailed(errors) => Ok(failed(server, request, &errors, None)),
         Outcome::Error { text, .. } => Err(Error::internal(text)),
@@ -440,9 +446,6 @@ impl NodeOpBody {
             return Err("Must provide node".to_owned());
         }
         let writes = matches!(verb, CatalogVerb::Set | CatalogVerb::Cas(_));
-        if writes && node.address.is_empty() {
-            return Err("Must provide address if SkipNodeUpdate is not set".to_owned());
-        }
         if writes {
             agent_types::name::check("node name", &node.node).map_err(|error| error.to_string())?;
         }

@@ -246,3 +246,45 @@ async fn a_node_is_found_by_its_id_which_only_an_agent_reserves() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_transaction_gives_only_an_external_node_a_new_id() {
+    let bench = TestServer::new();
+    let node = |verb: &str, id: u128, index: &Value| json!({"Node": {"Verb": verb, "Node": {"Node": "db", "ID": Uuid::from_u128(id), "ModifyIndex": index}}});
+    let (mut index, key) = (json!(0), json!({"KV": {"Verb": "get", "Key": "none"}}));
+    for (verb, id) in [("set", 1), ("set", 2), ("cas", 3)] {
+        let failed = bench
+            .put("/v1/txn", ops(json!([node(verb, id, &index), key])))
+            .await
+            .json();
+        assert_eq!(failed["Errors"][0]["OpIndex"], 1, "{failed}");
+        let done = bench
+            .put("/v1/txn", ops(json!([node(verb, id, &index)])))
+            .await
+            .json();
+        assert_eq!(
+            done["Results"][0]["Node"]["ID"],
+            json!(Uuid::from_u128(id)),
+            "{done}"
+        );
+        assert_eq!(done["Results"][1], Value::Null);
+        index = done["Results"][0]["Node"]["ModifyIndex"].clone();
+    }
+    let agent = json!({"Check": {"Verb": "set", "Check": {"Node": "db", "CheckID": SERF_HEALTH, "Status": "passing"}}});
+    for (op, status) in [
+        (node("cas", 4, &json!(1)), 409),
+        (agent, 200),
+        (node("set", 4, &index), 409),
+    ] {
+        assert_eq!(
+            bench.put("/v1/txn", ops(json!([op]))).await.status,
+            status,
+            "{op}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn null_is_an_empty_transaction() {
+    assert_eq!(TestServer::new().put("/v1/txn", "null\n").await.status, 200);
+}
