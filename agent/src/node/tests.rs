@@ -309,7 +309,14 @@ async fn a_client_writes_through_the_leader_and_reports_when_there_is_none() {
     })
     .await;
     assert!(has(&client, "k", Consistency::Stale).await);
-    assert!(client.leader_address().await.unwrap().is_some());
+    let leader = client.leader_address().await.unwrap().unwrap();
+    // A kind of command that no release has yet.
+    let newer = crate::rpc::Request::Propose(vec![1_u8, 0, 127].into());
+    let refused = client
+        .ask(leader, &newer, tokio::time::Instant::now() + HANG)
+        .await
+        .0;
+    assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
     a.shutdown().await;
     until("no leader", async || {
         put(&client, "k").await == Err(Error::NoLeader)

@@ -11,7 +11,7 @@ use crate::config::Bootstrap;
 use crate::node::limits::ReplyShare;
 use crate::node::security::access::Caller;
 use crate::rpc::{self, Answer, Request, Response};
-use agent_state::Query;
+use agent_state::{Query, Stamped};
 
 impl Node {
     /// Answers a request that arrived over RPC, until `deadline`. It is never forwarded: the sender finds the leader
@@ -56,7 +56,10 @@ impl Node {
         let Some(server) = &self.inner.server else {
             return at_once(Err(Error::Refused("this node is a client".to_owned())));
         };
-        if let Err(error) = server.check_request(&self.caller, &request) {
+        if let Err(error) = server
+            .check_request(&self.caller, &request)
+            .and_then(|()| check_command(&request, &self.inner.config.datacenter))
+        {
             return at_once(Err(error));
         }
         match request {
@@ -213,4 +216,22 @@ impl Server {
 /// A response that is ready.
 fn at_once<'a>(answer: Result<Answer, Error>) -> BoxFuture<'a, Response> {
     ready(Response(answer)).boxed()
+}
+
+/// Refuses a command for this datacenter that cannot be decoded, such as one of a newer client. In the log, it would stop
+/// every server.
+fn check_command(request: &Request, own_datacenter: &str) -> Result<(), Error> {
+    match request {
+        Request::InDatacenter {
+            datacenter,
+            request,
+            ..
+        } if datacenter == own_datacenter => check_command(request, own_datacenter),
+        Request::Propose(bytes) => Stamped::decode_shared(bytes).map(drop).map_err(|error| {
+            Error::Refused(format!(
+                "this server cannot decode the command ({error}): upgrade the servers first"
+            ))
+        }),
+        _ => Ok(()),
+    }
 }
