@@ -130,3 +130,91 @@ async fn a_body_changes_only_with_a_higher_index() {
     assert!(faults.is_empty(), "{faults:#?}");
     assert!(constant.is_empty(), "no write has changed {constant:?}");
 }
+
+#[tokio::test]
+async fn acls_the_ca_and_coordinates_change_only_with_a_higher_index() {
+    let bench = TestServer::with_acls();
+    bench.start_ca();
+    bench.register("a");
+    let method = |text: &str| json!({"Name": "m", "Type": "jwt", "Description": text, "Config": {"JWKSURL": "https://127.0.0.1:1"}});
+    let rule = |name: &str| json!({"AuthMethod": "m", "BindType": "service", "BindName": name});
+    let ca = |config: Value| json!({"Provider": "consul", "Config": config});
+    let place =
+        |x: u8| json!({"Node": "a", "Coord": {"Vec": [x, 0, 0, 0, 0, 0, 0, 0], "Error": 0.5}});
+    let mut rows = Vec::new();
+    for (kind, id, body) in [
+        ("policy", "ID", json!({"Name": "p"})),
+        (
+            "role",
+            "ID",
+            json!({"Name": "r", "Policies": [{"Name": "p"}]}),
+        ),
+        (
+            "token",
+            "AccessorID",
+            json!({"Policies": [{"Name": "p"}], "Roles": [{"Name": "r"}]}),
+        ),
+        ("auth-method", "Name", method("a")),
+        ("binding-rule", "ID", rule("a")),
+    ] {
+        let created = bench
+            .put(&format!("/v1/acl/{kind}"), body.to_string())
+            .await
+            .json();
+        rows.push(format!("acl/{kind}/{}", created[id].as_str().unwrap()));
+    }
+    let reads = format!(
+        "{} {}?expanded=true acl/policies acl/roles acl/tokens acl/auth-methods acl/binding-rules
+        connect/ca/roots coordinate/nodes coordinate/node/a",
+        rows.join(" "),
+        rows[2]
+    );
+    let mut last = BTreeMap::new();
+    let mut constant: BTreeSet<_> = reads.split_whitespace().collect();
+    for (method, write, body) in [
+        ("PUT", "coordinate/update", place(1)),
+        ("PUT", "coordinate/update", place(2)),
+        ("PUT", "catalog/deregister", json!({"Node": "a"})),
+        (
+            "PUT",
+            "connect/ca/configuration",
+            ca(json!({"LeafCertTTL": "80h"})),
+        ),
+        (
+            "PUT",
+            "connect/ca/configuration",
+            ca(json!({"PrivateKeyType": "ec", "PrivateKeyBits": 384})),
+        ),
+        ("PUT", rows[0].as_str(), json!({"Name": "q"})),
+        (
+            "PUT",
+            rows[1].as_str(),
+            json!({"Name": "s", "Policies": [{"Name": "q"}]}),
+        ),
+        ("PUT", rows[3].as_str(), method("b")),
+        ("PUT", rows[4].as_str(), rule("b")),
+    ]
+    .into_iter()
+    .chain(
+        rows[..4]
+            .iter()
+            .map(|row| ("DELETE", row.as_str(), Value::Null)),
+    ) {
+        let written = bench
+            .send(method, &format!("/v1/{write}"), body.to_string())
+            .await;
+        assert_eq!(written.status, 200, "{write}: {written:?}");
+        for path in reads.split_whitespace() {
+            let got = bench.get(&format!("/v1/{path}")).await;
+            // A deleted ACL object is an error, which has no index.
+            if got.status == 200
+                && let Some((index, old)) = last.insert(path, (got.index(), got.body.clone()))
+                && old != got.body
+            {
+                assert!(got.index() > index, "{path} after {method} {write}");
+                constant.remove(path);
+            }
+        }
+    }
+    assert!(constant.is_empty(), "no write has changed {constant:?}");
+}
