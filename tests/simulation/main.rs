@@ -166,12 +166,6 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         seeds: 0..3,
     },
     ExpectedFailure {
-        scenario: "power_loss",
-        bug: Some("leader_restore"),
-        message: "there are two entries",
-        seeds: 0..6,
-    },
-    ExpectedFailure {
         scenario: "isolated_follower_returns",
         bug: Some("no_pre_vote"),
         message: "changed leader or term",
@@ -242,12 +236,6 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         bug: Some("stale_snapshot_read"),
         message: "is not linearizable",
         seeds: 0..12,
-    },
-    ExpectedFailure {
-        scenario: "swarm",
-        bug: Some("full_queue"),
-        message: "broken: no-writes",
-        seeds: 28..29,
     },
     ExpectedFailure {
         scenario: "swarm",

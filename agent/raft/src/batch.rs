@@ -9,26 +9,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::Raft;
 use openraft::errors::RaftError;
 use openraft::raft::linearizable_read::LinearizerOption;
-use openraft::type_config::alias::InstantOf;
-use openraft::{Instant as _, Raft};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
 use super::confirmation::DirectConfirmation;
-use super::contacts::Contacts;
 use super::error::{Error, stopped, write_error};
-use super::lease::quorum;
 use super::state_machine::StateMachine;
 use super::{Payload, TypeConfig};
 use agent_state::Outcome;
 
 mod queue;
 
+pub(crate) use queue::yield_while_growing;
 pub use queue::{BatchQueue, Batcher};
-pub(crate) use queue::{STALL_TIMEOUT, yield_while_growing};
 
 /// Most batches of proposals in flight. Two, so that one is collected and checked while the other is synced.
 const PROPOSAL_BATCHES_MAX: usize = 2;
@@ -76,7 +71,8 @@ impl Batcher for ProposalBatcher {
     async fn run_batch(&self, batch: Vec<Self::Request>) {
         let (commands, answers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let commands = commands.into_iter().map(Payload);
-        let mut results = match self.raft.client_write_many(commands).await {
+        let written = self.raft.client_write_many(commands, Default::default());
+        let mut results = match written.await {
             Ok(results) => results.fuse(),
             Err(fatal) => {
                 let error = stopped(&fatal);
@@ -104,7 +100,6 @@ impl Batcher for ProposalBatcher {
 /// Confirms leadership with a quorum for linearizable reads, many reads at a time.
 pub(super) struct ReadIndexBatcher {
     raft: Raft<TypeConfig, StateMachine>,
-    contacts: Arc<Contacts>,
     direct: DirectConfirmation,
     queue: BatchQueue<Answer<()>>,
 }
@@ -112,12 +107,10 @@ pub(super) struct ReadIndexBatcher {
 impl ReadIndexBatcher {
     pub(super) fn new(
         raft: Raft<TypeConfig, StateMachine>,
-        contacts: Arc<Contacts>,
         direct: DirectConfirmation,
     ) -> Arc<Self> {
         Arc::new(Self {
             raft,
-            contacts,
             direct,
             queue: BatchQueue::new(READ_INDEX_BATCHES_MAX),
         })
@@ -135,20 +128,12 @@ impl ReadIndexBatcher {
         if self.direct.confirm().await {
             return Ok(());
         }
-        let asked = InstantOf::<TypeConfig>::now();
         let option = LinearizerOption::new(Some(Duration::ZERO), true);
         match self.raft.ensure_linearizable(option).await {
-            Ok(_) => {}
-            Err(RaftError::APIError(_)) => return Err(Error::NotLeader),
-            Err(RaftError::Fatal(fatal)) => return Err(stopped(&fatal)),
+            Ok(_) => Ok(()),
+            Err(RaftError::APIError(_)) => Err(Error::NotLeader),
+            Err(RaftError::Fatal(fatal)) => Err(stopped(&fatal)),
         }
-        // openraft may count a confirmation from before this call (see `contacts`).
-        let metrics = self.raft.metrics();
-        let enough =
-            || quorum(&metrics.borrow_watched(), &self.contacts).has_confirmed_since(asked);
-        timeout(STALL_TIMEOUT, self.contacts.wait_until(enough))
-            .await
-            .map_err(|_| Error::NotLeader)
     }
 }
 

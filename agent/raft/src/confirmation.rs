@@ -19,7 +19,6 @@ use super::lease::{Lease, quorum};
 use super::log::LogReader;
 use super::network::{Peer, Shared as Network};
 use super::state_machine::StateMachine;
-use super::status::StatusWatch;
 use super::types::{LogId, Vote};
 
 /// Time without a read after which the connections are closed.
@@ -27,7 +26,7 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Sends heartbeats for reads.
 pub(super) struct DirectConfirmation {
-    raft: Raft<TypeConfig, StateMachine>,
+    roles: watch::Receiver<()>,
     metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
     log: LogReader,
     network: Arc<Network>,
@@ -45,12 +44,13 @@ struct Senders {
 impl DirectConfirmation {
     pub(super) fn new(
         raft: &Raft<TypeConfig, StateMachine>,
+        roles: watch::Receiver<()>,
         log: LogReader,
         network: Arc<Network>,
         lease: Arc<Lease>,
     ) -> Self {
         Self {
-            raft: raft.clone(),
+            roles,
             metrics: raft.metrics(),
             log,
             network,
@@ -62,7 +62,8 @@ impl DirectConfirmation {
     /// Returns `true` once a quorum has confirmed, after this call began, that this server is the leader, and its state
     /// machine holds every committed entry. After `false`, openraft has to decide.
     pub(super) async fn confirm(&self) -> bool {
-        let mut status = StatusWatch::new(&self.raft);
+        let mut roles = self.roles.clone();
+        roles.mark_unchanged();
         let (asked, last) = (InstantOf::<TypeConfig>::now(), self.log.last());
         let contacts = &self.network.contacts;
         let vote = {
@@ -82,7 +83,7 @@ impl DirectConfirmation {
         tokio::select! {
             biased;
             () = contacts.wait_until(is_confirmed) => true,
-            _ = status.roles_changed() => false,
+            _ = roles.changed() => false,
             () = sleep(self.lease.usable()) => false,
         }
     }

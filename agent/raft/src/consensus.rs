@@ -140,6 +140,8 @@ pub struct Consensus {
     confirmations: Arc<ReadIndexBatcher>,
     /// openraft's metrics, for reads of the state that need no message to its thread.
     metrics: WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>,
+    /// Notified when the leader, the role or the configuration changes. Closed when Raft has stopped.
+    roles: watch::Receiver<()>,
     reader: LogReader,
     /// Held while the configuration is changed.
     changes: Arc<tokio::sync::Mutex<()>>,
@@ -251,21 +253,33 @@ impl Consensus {
             disk_space.clone(),
             options,
         );
+        let (role_changes, roles) = watch::channel(());
         let tasks = [
             tokio::spawn(supervisor.clone().run(abstains_until)),
             tokio::spawn(compaction),
-            tokio::spawn(election::record_leaderships(raft.clone(), network.clone())),
+            tokio::spawn(election::follow_roles(
+                raft.clone(),
+                network.clone(),
+                role_changes,
+            )),
             tokio::spawn(epochs.keep_saved(unsaved)),
             tokio::spawn(greeter.clone().run()),
             tokio::spawn(greeter.clone().call_roll()),
         ];
-        let direct = DirectConfirmation::new(&raft, reader.clone(), network.clone(), lease.clone());
+        let direct = DirectConfirmation::new(
+            &raft,
+            roles.clone(),
+            reader.clone(),
+            network.clone(),
+            lease.clone(),
+        );
         Ok(Self {
             metrics: raft.metrics(),
+            roles,
             reader,
             proposals: ProposalBatcher::new(raft.clone()),
             timer_proposals: ProposalBatcher::new(raft.clone()),
-            confirmations: ReadIndexBatcher::new(raft.clone(), contacts.clone(), direct),
+            confirmations: ReadIndexBatcher::new(raft.clone(), direct),
             contacts,
             raft,
             identity,
@@ -452,7 +466,7 @@ impl Consensus {
 
     /// Watches the status for changes from now on.
     pub fn watch(&self) -> StatusWatch {
-        StatusWatch::new(&self.raft)
+        StatusWatch::new(&self.raft, &self.roles)
     }
 
     /// Waits until the log or Raft has failed and returns the reason. The process must then stop.
@@ -476,9 +490,8 @@ impl Consensus {
 
     /// Waits until openraft has stopped with an error.
     async fn fatal(&self) -> String {
-        // openraft closes this channel last, after it has published the error.
-        let mut core = self.raft.server_metrics();
-        while core.changed().await.is_ok() {}
+        let mut roles = self.roles.clone();
+        while roles.changed().await.is_ok() {}
         let state = self.metrics.borrow_watched().running_state.clone();
         match state {
             Err(fatal) => fatal.to_string(),
@@ -671,22 +684,21 @@ fn config(options: Options, elect: bool) -> Config {
         replication_lag_threshold: options.snapshot_threshold.max(options.trailing_logs),
         enable_elect: elect,
         enable_pre_vote: Some(true),
-        // The default is on, which is unsafe: a leader sends entries while it still writes them. If it is killed before
-        // they are written and leads again in the same term, it uses the same log ids for other entries. Followers keep
-        // the ones that they have, so the logs differ for ever (found by killing leaders under load).
+        // A former leader would campaign at its start, before the roll call has shown whether its disk was rolled back.
         enable_leader_restore: Some(false),
         // A follower whose disk went back in time gets the entries again. `admission` keeps its vote from doing harm.
         allow_log_reversion: Some(true),
         // When this queue is full, callers wait.
         api_channel_size: Some(2048),
-        // These must never be full: the core sends to its own notification queue, and core and state machine send to each
-        // other. They take memory only for what they hold. `supervisor` stops the ticks while the core waits for the disk.
-        notification_channel_size: Some(1 << 30),
-        state_machine_channel_size: Some(1 << 30),
-        backoff: "20ms 40ms 80ms ...500ms".to_owned(),
+        notification_channel_size: Some(1024),
+        // When this one is full, heartbeats wait too. So it holds the commits of several seconds, for a slow command.
+        state_machine_channel_size: Some(16384),
+        backoff: Some("20ms 40ms 80ms ...500ms".to_owned()),
         ..Config::default()
     }
 }
 
+#[cfg(test)]
+mod openraft_tests;
 #[cfg(test)]
 mod tests;

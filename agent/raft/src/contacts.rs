@@ -1,9 +1,7 @@
 //! Records when each server last confirmed this leader. The lease and linearizable reads depend on it.
 //!
-//! openraft (0.10.0-alpha.37, `drain_acked`) has such times too, but there an answer also counts for later empty
-//! requests that wait behind the one it belongs to. With an answer that arrives 80 ms late, followed by a network
-//! partition, the lease would outlast what its voters granted. Here an answer counts from the moment at which its own
-//! request was sent.
+//! A response counts from the moment at which its own request was sent. openraft has such times too, but not for the
+//! heartbeats that `confirmation` sends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -43,8 +41,6 @@ pub(super) struct Contacts {
     /// Term and send time of the latest confirmed message.
     last: Mutex<BTreeMap<RaftId, (u64, Instant)>>,
     changed: Notify,
-    /// When each server last said that it lacks an entry.
-    conflicts: Mutex<BTreeMap<RaftId, Instant>>,
 }
 
 impl Contacts {
@@ -62,24 +58,6 @@ impl Contacts {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.get(&from)
             .is_some_and(|(of, sent)| *of == term && *sent >= time)
-    }
-
-    /// Records that `from` has said at `now` that it lacks an entry.
-    pub(super) fn conflicted(&self, from: RaftId, now: Instant) {
-        let mut conflicts = self
-            .conflicts
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        conflicts.insert(from, now);
-    }
-
-    /// Whether the response to a request that was sent at `sent` may be from before `from` lost entries.
-    pub(super) fn is_outdated(&self, from: RaftId, sent: Instant) -> bool {
-        let conflicts = self
-            .conflicts
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        conflicts.get(&from).is_some_and(|at| sent < *at)
     }
 
     /// The latest time that a majority of each voter set has confirmed, for the leader of `term`.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Raft, ServerState};
+use tokio::sync::watch;
 
 use super::TypeConfig;
 use super::log::DiskWait;
@@ -111,21 +112,32 @@ pub(super) fn reason_to_step_down(leadership: Leadership) -> Option<StepDown> {
     }
 }
 
-/// Records each term that this process leads.
-pub(super) async fn record_leaderships(
+/// Records each term that this process leads, and reports changes of the leader, the role and the configuration to
+/// `changes`. openraft's own channel for these also reports every append. Returns when Raft has stopped.
+pub(super) async fn follow_roles(
     raft: Raft<TypeConfig, StateMachine>,
     network: Arc<Network>,
+    changes: watch::Sender<()>,
 ) {
-    let mut roles = raft.server_metrics();
+    let (mut metrics, mut before) = (raft.metrics(), None);
     loop {
-        let led = {
-            let roles = roles.borrow_watched();
-            (roles.state == ServerState::Leader).then_some(roles.vote.leader_id.term)
+        let roles @ (state, vote, ..) = {
+            let now = metrics.borrow_watched();
+            let configs = [&now.membership_config, &now.committed_membership_config];
+            (
+                now.state,
+                now.vote,
+                now.current_leader,
+                configs.map(|config| *config.log_id()),
+            )
         };
-        if let Some(term) = led {
-            network.gate.record_own_leadership(term);
+        if before.replace(roles) != Some(roles) {
+            if state == ServerState::Leader {
+                network.gate.record_own_leadership(vote.leader_id.term);
+            }
+            changes.send_replace(());
         }
-        if roles.changed().await.is_err() {
+        if metrics.changed().await.is_err() {
             return;
         }
     }

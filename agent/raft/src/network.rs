@@ -16,8 +16,8 @@ use openraft::AnyError;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::InstantOf;
 use openraft::{Instant as _, RaftNetworkFactory, RaftNetworkV2};
@@ -25,7 +25,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -37,7 +36,6 @@ use super::election::ELECTION_TIME_MAX;
 use super::greeting::Greeting;
 use super::identity::Identity;
 use super::progress::Freshness;
-use super::runtime::extend_timeout;
 use super::state_machine::{Content, Snapshot};
 use super::types::Vote;
 use super::wire::{
@@ -179,6 +177,14 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
     async fn new_client(&mut self, target: RaftId, node: &PeerNode) -> Peer {
         Peer::new(self.0.clone(), target, node)
     }
+
+    async fn new_heartbeat_client(&mut self, target: RaftId, node: &PeerNode) -> Peer {
+        Peer {
+            // Half a lease. The next heartbeat waits for this one, and needs the other half on a new connection.
+            response_timeout: self.0.timeout / 4,
+            ..Peer::new(self.0.clone(), target, node)
+        }
+    }
 }
 
 /// Connections to one other server.
@@ -188,13 +194,11 @@ pub(super) struct Peer {
     /// Index up to which it has confirmed this leader's log.
     matched: Option<u64>,
     append: Option<AppendConnection>,
-    /// An attempt to open the connection for appends. It outlives its caller: a heartbeat is dropped after a few dozen
-    /// milliseconds, which may be less than opening takes, and the next one would begin from the start.
-    opening: Option<AbortOnDropHandle<RpcResult<AppendConnection>>>,
+    /// Time limit for the response to an append.
+    response_timeout: Duration,
 }
 
 /// Another server, and how to reach it.
-#[derive(Clone)]
 struct OtherServer {
     shared: Arc<Shared>,
     target: RaftId,
@@ -210,7 +214,7 @@ struct AppendConnection {
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
-/// An error after which openraft waits before its next request, though not before it opens a connection for it.
+/// An error after which openraft waits before its next request.
 fn unreachable(error: impl std::error::Error + 'static) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(&error))
 }
@@ -247,15 +251,6 @@ fn admitted<T: DeserializeOwned>(bytes: &[u8]) -> RpcResult<T> {
     }
 }
 
-/// Removes the vote from a response to a pre-vote for `term`, unless it is of that term or a later one. openraft would take
-/// the vote for its former leader as news, end its round of pre-votes and restart its election timer.
-fn without_old_vote(mut response: VoteResponse<TypeConfig>, term: u64) -> VoteResponse<TypeConfig> {
-    if response.vote.leader_id.term < term {
-        response.vote = Vote::new(0, response.vote.leader_id.voted_for);
-    }
-    response
-}
-
 impl OtherServer {
     fn address(&self) -> SocketAddr {
         self.shared
@@ -282,16 +277,13 @@ impl OtherServer {
             .shared
             .votes
             .call(self.address(), method, request, timeout);
-        // Beyond the call's own timeout, so that the pool learns that the connection is silent.
-        let answer = extend_timeout(Instant::now() + timeout * 2, called).await;
-        admitted(&answer.map_err(io_error)?)
+        admitted(&called.await.map_err(io_error)?)
     }
 
     /// Opens a connection and waits until the other server accepts it.
     ///
-    /// The pause after a failure is here, because openraft applies its own only between the requests of an open
-    /// connection. Heartbeats may take every attempt, so the wait for one is limited: until replication fails, openraft
-    /// does not purge the entries that it wants to send.
+    /// All connections to a server share one pause after a failure. Heartbeats may take every attempt, so the wait for one
+    /// is limited: until replication fails, openraft does not purge the entries that it wants to send.
     async fn open(&self, purpose: Purpose) -> RpcResult<Negotiated> {
         let attempt = self.shared.reconnects.start_when_due(|| self.address());
         let attempt = tokio::time::timeout(self.shared.timeout, attempt).await;
@@ -316,29 +308,7 @@ impl OtherServer {
         Ok(answer.into())
     }
 
-    /// Drops a success that a conflict on another connection has overtaken. openraft would count entries that the server
-    /// has lost since.
-    fn unless_outdated(
-        &self,
-        answer: StreamAppendResult<TypeConfig>,
-        sent: InstantOf<TypeConfig>,
-    ) -> RpcResult<StreamAppendResult<TypeConfig>> {
-        let contacts = &self.shared.contacts;
-        match answer {
-            Ok(_) if contacts.is_outdated(self.target, sent) => {
-                return Err(broken(io::Error::other(
-                    "the server has lost entries since this response",
-                )));
-            }
-            Err(StreamAppendError::Conflict(_)) => {
-                contacts.conflicted(self.target, InstantOf::<TypeConfig>::now());
-            }
-            Ok(_) | Err(StreamAppendError::HigherVote(_)) => {}
-        }
-        Ok(answer)
-    }
-
-    async fn open_append(self) -> RpcResult<AppendConnection> {
+    async fn open_append(&self) -> RpcResult<AppendConnection> {
         // Read first: the settings may change while the connection is opened.
         let replaced = self.shared.replaced.load_full();
         let connection = self.open(Purpose::Append).await?;
@@ -397,6 +367,7 @@ impl OtherServer {
 impl Peer {
     pub(super) fn new(shared: Arc<Shared>, target: RaftId, node: &PeerNode) -> Self {
         Self {
+            response_timeout: shared.timeout,
             server: OtherServer {
                 shared,
                 target,
@@ -405,7 +376,6 @@ impl Peer {
             name: node.name.clone(),
             matched: None,
             append: None,
-            opening: None,
         }
     }
 
@@ -427,10 +397,10 @@ impl Peer {
     }
 
     /// Warns if an answer shows that the server has lost entries which it had confirmed.
-    fn notice_rollback(&mut self, answer: &StreamAppendResult<TypeConfig>) {
+    fn notice_rollback(&mut self, answer: &AppendResult<TypeConfig>) {
         match answer {
             Ok(matched) => self.matched = self.matched.max(matched.map(|id| id.index)),
-            Err(StreamAppendError::Conflict(at)) if Some(at.index) <= self.matched => {
+            Err(AppendError::Conflict { log_id, .. }) if Some(log_id.index) <= self.matched => {
                 self.matched = None;
                 tracing::warn!(
                     target: "raft",
@@ -453,13 +423,7 @@ impl Peer {
         {
             return Ok(connection);
         }
-        let server = &self.server;
-        let opening = self.opening.get_or_insert_with(|| {
-            AbortOnDropHandle::new(tokio::spawn(server.clone().open_append()))
-        });
-        let opened = opening.await;
-        self.opening = None;
-        opened.map_err(unreachable)?
+        self.server.open_append().await
     }
 }
 
@@ -517,8 +481,6 @@ where
     let mut input = coalesce_commits(input);
     while let Some(request) = input.next().await {
         let term = request.vote.leader_id.term;
-        // The entries that follow are purged. openraft takes up its plan to send a snapshot only between streams.
-        let is_stuck = request.entries.is_empty() && request.leader_commit > request.prev_log_id;
         let rest = put_append(request, &mut frame)?;
         // Recorded before it is written, so that the reader waits for the response or notices that the connection
         // broke.
@@ -531,9 +493,6 @@ where
         write.write_all(&rest).await?;
         write.flush().await?;
         buffer::empty(&mut frame, KEPT_FRAME_BYTES);
-        if is_stuck {
-            break;
-        }
     }
     Ok(write)
 }
@@ -549,7 +508,7 @@ struct AppendResponses<'s> {
 
 impl<'s> AppendResponses<'s> {
     /// Returns the next response and, unless it was the last, the rest of the stream.
-    async fn next(mut self) -> Option<(RpcResult<StreamAppendResult<TypeConfig>>, Option<Self>)> {
+    async fn next(mut self) -> Option<(RpcResult<AppendResult<TypeConfig>>, Option<Self>)> {
         let Some(sent) = self.sent.recv().await else {
             // Every request was answered: the connection can be used again.
             if let Ok(Ok(write)) = self.writer.await {
@@ -561,18 +520,16 @@ impl<'s> AppendResponses<'s> {
             }
             return None;
         };
-        let frame =
-            tokio::time::timeout(self.peer.server.shared.timeout, read_frame(&mut self.read))
-                .await
-                .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-                .and_then(|frame| frame.ok_or_else(closed));
+        let frame = tokio::time::timeout(self.peer.response_timeout, read_frame(&mut self.read))
+            .await
+            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            .and_then(|frame| frame.ok_or_else(closed));
         let answer = match frame {
             Ok(frame) => decode::<WireAppendResponse>(&frame)
                 .map_err(broken)
-                .map(StreamAppendResult::from),
+                .map(AppendResult::from),
             Err(error) => Err(broken(error)),
         };
-        let answer = answer.and_then(|answer| self.peer.server.unless_outdated(answer, sent.at));
         if let Ok(answer) = &answer {
             self.peer.notice_rollback(answer);
         }
@@ -592,35 +549,30 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let mut answers = self
             .stream_append(futures::stream::iter([request]), option)
             .await?;
-        let answer = answers
+        answers
             .next()
             .await
-            .unwrap_or_else(|| Err(broken(closed())))?;
-        Ok(answer.into())
+            .unwrap_or_else(|| Err(broken(closed())))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         async move {
-            // A heartbeat that openraft drops takes its connection along. So it gets the time to open one, and then half
-            // a lease for the response: the next one must not wait for longer.
-            let limit = self.server.shared.timeout;
             let AppendConnection {
                 read,
                 write,
                 replaced,
-            } = extend_timeout(Instant::now() + limit, self.append_connection()).await?;
-            let deadline = Instant::now() + limit / 4;
+            } = self.append_connection().await?;
             // openraft opens the next stream at once, with what is left to send.
             let must_end = CancellationToken::clone(&replaced).cancelled_owned();
             let input = input.take_until(must_end.boxed());
@@ -634,9 +586,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 writer,
                 replaced,
             };
-            let stream = futures::stream::unfold(Some(answers), move |answers| async move {
-                extend_timeout(deadline, answers?.next()).await
-            });
+            let stream =
+                futures::stream::unfold(
+                    Some(answers),
+                    |answers| async move { answers?.next().await },
+                );
             Ok(stream.boxed())
         }
         .boxed()
@@ -658,9 +612,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         _: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let (term, timeout) = (request.vote.leader_id.term, self.server.shared.timeout);
-        let asked = self.server.request_vote(method::PRE_VOTE, request, timeout);
-        Ok(without_old_vote(asked.await?, term))
+        let timeout = self.server.shared.timeout;
+        self.server
+            .request_vote(method::PRE_VOTE, request, timeout)
+            .await
     }
 
     async fn full_snapshot(

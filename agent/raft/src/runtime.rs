@@ -3,16 +3,13 @@
 //! openraft's own crate for tokio switches on tokio's multi-threaded scheduler. No server uses it, but it brings the C library's
 //! mathematics into the memory of each.
 
-use std::cell::Cell;
-use std::future::{Future, poll_fn};
-use std::ops::{Add, AddAssign, Sub, SubAssign};
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
+use std::future::Future;
+use std::ops::{Add, AddAssign, RangeInclusive, Sub, SubAssign};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, TryRecvError, mpsc as raft_mpsc, watch as raft_watch};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time;
 
@@ -25,8 +22,8 @@ impl AsyncRuntime for TokioRuntime {
     type JoinHandle<T: Send + 'static> = JoinHandle<T>;
     type Sleep = time::Sleep;
     type Instant = Instant;
-    type TimeoutError = Elapsed;
-    type Timeout<R, F: Future<Output = R> + Send> = Timeout<F>;
+    type TimeoutError = time::error::Elapsed;
+    type Timeout<R, F: Future<Output = R> + Send> = time::Timeout<F>;
     type ThreadLocalRng = rand::rngs::ThreadRng;
     type Mpsc = Channels;
     type Watch = Channels;
@@ -49,12 +46,15 @@ impl AsyncRuntime for TokioRuntime {
         time::sleep_until(deadline.0)
     }
 
-    fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timeout<F> {
-        Timeout::new(time::sleep(duration), future)
+    fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> time::Timeout<F> {
+        time::timeout(duration, future)
     }
 
-    fn timeout_at<R, F: Future<Output = R> + Send>(deadline: Instant, future: F) -> Timeout<F> {
-        Timeout::new(time::sleep_until(deadline.0), future)
+    fn timeout_at<R, F: Future<Output = R> + Send>(
+        deadline: Instant,
+        future: F,
+    ) -> time::Timeout<F> {
+        time::timeout_at(deadline.0, future)
     }
 
     fn is_panic(error: &JoinError) -> bool {
@@ -76,61 +76,6 @@ impl AsyncRuntime for TokioRuntime {
     }
 }
 
-thread_local! {
-    /// The deadline of [`extend_timeout`], if the future that was polled last waits there.
-    static EXTENSION: Cell<Option<time::Instant>> = const { Cell::new(None) };
-}
-
-/// Runs `future`, and extends a timeout that openraft has put around it to `deadline`. openraft takes the time limits of
-/// its calls from the intervals of heartbeats and elections, which a slow network or disk exceeds at every attempt.
-pub(crate) async fn extend_timeout<F: Future>(deadline: time::Instant, future: F) -> F::Output {
-    let mut future = pin!(future);
-    poll_fn(|context| {
-        let polled = future.as_mut().poll(context);
-        EXTENSION.set(polled.is_pending().then_some(deadline));
-        polled
-    })
-    .await
-}
-
-/// A future with a deadline that is later while the future waits in [`extend_timeout`].
-pub struct Timeout<F> {
-    future: Pin<Box<F>>,
-    deadline: time::Instant,
-    timer: Pin<Box<time::Sleep>>,
-}
-
-impl<F> Timeout<F> {
-    fn new(timer: time::Sleep, future: F) -> Self {
-        Self {
-            future: Box::pin(future),
-            deadline: timer.deadline(),
-            timer: Box::pin(timer),
-        }
-    }
-}
-
-/// The deadline of a [`Timeout`] has passed.
-#[derive(Debug, thiserror::Error)]
-#[error("deadline has elapsed")]
-pub struct Elapsed;
-
-impl<F: Future> Future for Timeout<F> {
-    type Output = Result<F::Output, Elapsed>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        EXTENSION.set(None);
-        if let Poll::Ready(output) = self.future.as_mut().poll(context) {
-            return Poll::Ready(Ok(output));
-        }
-        let deadline = self.deadline.max(EXTENSION.get().unwrap_or(self.deadline));
-        if deadline != self.timer.deadline() {
-            self.timer.as_mut().reset(deadline);
-        }
-        self.timer.as_mut().poll(context).map(|()| Err(Elapsed))
-    }
-}
-
 /// A time of tokio's clock, which tests can stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instant(time::Instant);
@@ -138,6 +83,14 @@ pub struct Instant(time::Instant);
 impl openraft_rt::Instant for Instant {
     fn now() -> Self {
         Self(time::Instant::now())
+    }
+
+    fn checked_add(&self, later: Duration) -> Option<Self> {
+        self.0.checked_add(later).map(Self)
+    }
+
+    fn checked_sub(&self, earlier: Duration) -> Option<Self> {
+        self.0.checked_sub(earlier).map(Self)
     }
 }
 
@@ -219,6 +172,10 @@ impl openraft_rt::Mpsc for Channels {
     type Sender<T: Send> = mpsc::Sender<T>;
     type Receiver<T: Send> = MpscReceiver<T>;
     type WeakSender<T: Send> = mpsc::WeakSender<T>;
+
+    fn buffer_size_range() -> RangeInclusive<usize> {
+        1..=Semaphore::MAX_PERMITS
+    }
 
     fn channel<T: Send>(places: usize) -> (mpsc::Sender<T>, MpscReceiver<T>) {
         let (sender, receiver) = mpsc::channel(places);
@@ -311,15 +268,5 @@ mod tests {
     #[test]
     fn does_what_openraft_expects() {
         openraft_rt::testing::Suite::<TokioRuntime>::test_all();
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn timeout_expires_at_its_extended_deadline() {
-        let second = Duration::from_secs(1);
-        for (extension, completes) in [(0, false), (2, false), (4, true)] {
-            let deadline = time::Instant::now() + second * extension;
-            let slow = extend_timeout(deadline, time::sleep(second * 3));
-            assert_eq!(TokioRuntime::timeout(second, slow).await.is_ok(), completes);
-        }
     }
 }

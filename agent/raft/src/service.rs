@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendError;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -64,8 +64,6 @@ pub struct Service {
     votes_from: Option<tokio::time::Instant>,
     disk_space: watch::Receiver<DiskSpace>,
     snapshots: Arc<SnapshotStore>,
-    /// Held while a snapshot is installed.
-    installing: tokio::sync::Mutex<()>,
 }
 
 /// The admitted sender of a message.
@@ -127,7 +125,6 @@ impl Service {
             votes_from: vote_delay.map(|vote_delay| tokio::time::Instant::now() + vote_delay),
             disk_space,
             snapshots,
-            installing: tokio::sync::Mutex::default(),
         }
     }
 
@@ -276,10 +273,7 @@ impl Service {
                     stopped = true;
                     break;
                 };
-                if !matches!(
-                    result,
-                    Err(openraft::raft::StreamAppendError::HigherVote(_))
-                ) {
+                if !matches!(result, Err(AppendError::HigherVote(_))) {
                     self.record_leader_contact();
                 }
                 let answer = encode(&WireAppendResponse::from(result));
@@ -380,35 +374,17 @@ impl Service {
             tracing::error!(target: "raft", "refused a snapshot that contradicts this server's log");
             return Admission::Refused("the snapshot contradicts this server's log".to_owned());
         }
-        // openraft may apply entries out of order while a second snapshot waits for the first.
-        let installing = self.installing.lock().await;
-        // It also mishandles a snapshot of entries that the log has: it confirms it before they are synced, or forgets
-        // that later ones are. An append after the snapshot's last entry tells whether the log has that.
-        let probe = AppendEntriesRequest {
-            vote,
-            prev_log_id: meta.last_log_id,
-            entries: Vec::new(),
-            leader_commit: None,
-        };
-        match self.raft.append_entries(probe).await {
-            Ok(AppendEntriesResponse::Conflict) => {}
-            Ok(AppendEntriesResponse::HigherVote(higher)) => {
-                return Admission::Admitted(higher.into());
-            }
-            Ok(_) => return Admission::Admitted(head.vote),
-            Err(error) => return Admission::Refused(error.to_string()),
-        }
         let snapshot = Snapshot {
             meta: head.meta,
             content: Content::Received(Box::new(received)),
         };
         let snapshot =
             openraft::type_config::alias::SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot };
-        let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-        drop(installing);
-        match installed {
+        match self.raft.install_full_snapshot(vote, snapshot).await {
             Ok(response) => {
-                self.record_leader_contact();
+                if response.vote == vote {
+                    self.record_leader_contact();
+                }
                 Admission::Admitted(response.vote.into())
             }
             Err(fatal) => Admission::Refused(fatal.to_string()),
@@ -490,7 +466,7 @@ impl Service {
                 if gate.contradicted_commit().is_some() {
                     request.last_log_id = request.last_log_id.max(gate.log.last().map(Into::into));
                 }
-                let request = request.into();
+                let request = request.for_voter(self.raft.metrics().borrow_watched().vote);
                 let response = if method == method::VOTE {
                     self.raft.vote(request).await
                 } else {

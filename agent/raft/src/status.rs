@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, Raft, RaftMetrics, ServerState};
+use tokio::sync::watch;
 
 use super::progress::Stall;
 use super::state_machine::StateMachine;
@@ -261,12 +261,12 @@ impl Status {
 /// Watches the [`Status`] for changes.
 pub struct StatusWatch {
     all: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
-    roles: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    roles: watch::Receiver<()>,
 }
 
 impl StatusWatch {
-    pub(super) fn new(raft: &Raft<TypeConfig, StateMachine>) -> Self {
-        let (mut all, mut roles) = (raft.metrics(), raft.server_metrics());
+    pub(super) fn new(raft: &Raft<TypeConfig, StateMachine>, roles: &watch::Receiver<()>) -> Self {
+        let (mut all, mut roles) = (raft.metrics(), roles.clone());
         // A new receiver treats the current value as a change, so the first wait would return at once.
         drop(all.borrow_and_update());
         drop(roles.borrow_and_update());
@@ -284,28 +284,7 @@ impl StatusWatch {
     /// Unlike [`Self::changed`], it does not wake for new log entries, of which there are thousands per second under
     /// load.
     pub async fn roles_changed(&mut self) -> bool {
-        if self.roles.changed().await.is_err() {
-            return false;
-        }
-        // openraft updates the two channels one after the other. Wait until both agree, so that the next [`Status`]
-        // shows the change.
-        loop {
-            {
-                let all = self.all.borrow_and_update();
-                let roles = self.roles.borrow_and_update();
-                if all.vote == roles.vote
-                    && all.state == roles.state
-                    && all.current_leader == roles.current_leader
-                    && all.membership_config == roles.membership_config
-                    && all.committed_membership_config == roles.committed_membership_config
-                {
-                    return true;
-                }
-            }
-            if self.all.changed().await.is_err() {
-                return false;
-            }
-        }
+        self.roles.changed().await.is_ok()
     }
 }
 

@@ -26,9 +26,6 @@ use super::types::{LogId, Vote};
 /// Time between two checks: less than the shortest election timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time for which openraft waits for the disk before its ticks stop. It would queue them without end.
-const TICK_PAUSE_AFTER: Duration = Duration::from_secs(1);
-
 /// Time for which a leader that could not commit leaves the election to the others.
 const ABSTENTION: Duration = Duration::from_secs(2);
 
@@ -66,13 +63,9 @@ impl Supervisor {
                 let jitter = self.network.env.random.below(pause.as_millis() as u64);
                 abstains_until = abstains_until.max(now + pause + Duration::from_millis(jitter));
             }
-            let wait = self.log.last_disk_wait();
-            let is_blocked =
-                wait.is_some_and(|wait| !wait.has_ended && wait.time >= TICK_PAUSE_AFTER);
             let may_campaign = now >= abstains_until && election::may_campaign(self.candidacy());
-            let config = self.raft.runtime_config();
-            config.tick(!is_blocked);
-            config.elect(may_campaign);
+            // This also makes openraft publish its metrics, so those who wait for a status notice a stall.
+            self.raft.runtime_config().elect(may_campaign);
             if let Ok(Err(_closed)) = timeout(CHECK_INTERVAL, disk_space.changed()).await {
                 sleep(CHECK_INTERVAL).await;
             }
@@ -172,10 +165,11 @@ impl Supervisor {
     /// that does not exist.
     fn step_down(&self, term: u64) {
         self.lease.waive(term);
+        let own = self.network.identity.raft_id();
         let request = VoteRequest {
-            vote: Vote::new(term + 1, !self.network.identity.raft_id()),
+            vote: Vote::new(term + 1, !own),
             last_log_id: Some(LogId::new_term_index(term + 1, 0)),
-            leadership_transfer: true,
+            leadership_transfer_from: Some(Vote::new_committed(term, own)),
         };
         // The response waits for the disk. An error means that Raft has stopped, which is reported elsewhere.
         let raft = self.raft.clone();

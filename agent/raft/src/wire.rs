@@ -5,8 +5,8 @@ use std::io;
 use bytes::{Buf as _, Bytes};
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -16,6 +16,7 @@ use super::codec::{
     Error, WireLogId, WireSnapshotMeta, WireVote, decode, decode_entry, decode_entry_shared,
     encode, encode_entry,
 };
+use super::types::Vote;
 use super::{Payload, RaftId, TypeConfig};
 use crate::transport::put_frame_start;
 use agent_state::Stamped;
@@ -169,16 +170,23 @@ impl From<VoteRequest<TypeConfig>> for WireVoteRequest {
         Self {
             vote: request.vote.into(),
             last_log_id: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl From<WireVoteRequest> for VoteRequest<TypeConfig> {
-    fn from(wire: WireVoteRequest) -> Self {
-        let mut request = Self::new(wire.vote.into(), wire.last_log_id.map(Into::into));
-        request.leadership_transfer = wire.leadership_transfer;
-        request
+impl WireVoteRequest {
+    /// The request for a server whose vote is `own`.
+    ///
+    /// A transfer ends only the lease of the leader that began it. The wire does not name that leader, but its successor
+    /// always campaigns in the next term.
+    pub(super) fn for_voter(self, own: Vote) -> VoteRequest<TypeConfig> {
+        let is_next_term = self.vote.term.checked_sub(1) == Some(own.leader_id.term);
+        VoteRequest {
+            vote: self.vote.into(),
+            last_log_id: self.last_log_id.map(Into::into),
+            leadership_transfer_from: (self.leadership_transfer && is_next_term).then_some(own),
+        }
     }
 }
 
@@ -194,7 +202,7 @@ impl From<VoteResponse<TypeConfig>> for WireVoteResponse {
 
 impl From<WireVoteResponse> for VoteResponse<TypeConfig> {
     fn from(wire: WireVoteResponse) -> Self {
-        let vote: super::types::Vote = wire.vote.into();
+        let vote: Vote = wire.vote.into();
         Self::new(vote, wire.last_log_id.map(Into::into), wire.granted)
     }
 }
@@ -219,22 +227,25 @@ impl From<WireTransfer> for TransferLeaderRequest<TypeConfig> {
     }
 }
 
-impl From<StreamAppendResult<TypeConfig>> for WireAppendResponse {
-    fn from(result: StreamAppendResult<TypeConfig>) -> Self {
+impl From<AppendResult<TypeConfig>> for WireAppendResponse {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
         match result {
             Ok(matching) => Self::Matching(matching.map(Into::into)),
-            Err(StreamAppendError::Conflict(at)) => Self::Conflict(at.into()),
-            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
+            Err(AppendError::Conflict { log_id, hint: _ }) => Self::Conflict(log_id.into()),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<WireAppendResponse> for StreamAppendResult<TypeConfig> {
+impl From<WireAppendResponse> for AppendResult<TypeConfig> {
     fn from(wire: WireAppendResponse) -> Self {
         match wire {
             WireAppendResponse::Matching(matching) => Ok(matching.map(Into::into)),
-            WireAppendResponse::Conflict(at) => Err(StreamAppendError::Conflict(at.into())),
-            WireAppendResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+            WireAppendResponse::Conflict(at) => Err(AppendError::Conflict {
+                log_id: at.into(),
+                hint: None,
+            }),
+            WireAppendResponse::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
         }
     }
 }
@@ -367,6 +378,24 @@ mod tests {
             leadership_transfer: true,
         };
         assert_eq!(encode(&vote), [1, 4, 7, 0, 1, 3, 9, 1]);
+    }
+
+    #[test]
+    fn transfer_ends_only_the_lease_of_the_preceding_term() {
+        let own = Vote::new_committed(4, 2);
+        for (term, leadership_transfer, expected) in [
+            (5, true, Some(own)),
+            (5, false, None),
+            (6, true, None),
+            (0, true, None),
+        ] {
+            let wire = WireVoteRequest {
+                vote: Vote::new(term, 7).into(),
+                last_log_id: None,
+                leadership_transfer,
+            };
+            assert_eq!(wire.for_voter(own).leadership_transfer_from, expected);
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 /// Time after which a batch no longer holds back the next one. Longer than the leader's lease, after which Raft refuses
 /// at once.
-pub(crate) const STALL_TIMEOUT: Duration = Duration::from_millis(500);
+const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Approximate size limit of a batch in bytes: what the log writes at once.
 const BATCH_BYTES: usize = 4 << 20;

@@ -69,8 +69,8 @@ fn peer(port: u16) -> PeerNode {
     }
 }
 
-/// Starts a server and forms a cluster of it alone.
-async fn start(disk: Arc<dyn Disk>, options: Options) -> Consensus {
+/// Starts a server without data.
+async fn start_empty(disk: Arc<dyn Disk>, options: Options) -> Consensus {
     let env = Env {
         threads: agent_env::Threads::default(),
         clock: Arc::new(SystemClock),
@@ -81,7 +81,12 @@ async fn start(disk: Arc<dyn Disk>, options: Options) -> Consensus {
     let (folder, addresses) = (Path::new("/raft"), AddressBook::default());
     let shared = Arc::new(SharedStore::new(Store::default()));
     let started = Consensus::start(&env, folder, options, addresses, Arc::default(), shared).await;
-    let consensus = started.unwrap();
+    started.unwrap()
+}
+
+/// Starts a server and forms a cluster of it alone.
+async fn start(disk: Arc<dyn Disk>, options: Options) -> Consensus {
+    let consensus = start_empty(disk, options).await;
     let own = consensus.identity().raft_id();
     let form = consensus.form(BTreeMap::from([(own, peer(1))]));
     form.await.unwrap();
@@ -140,5 +145,24 @@ async fn learner_is_added_while_an_older_snapshot_is_being_taken() {
     let status = consensus.status();
     assert!(status.peers.contains_key(&(own ^ 1)), "{status:?}");
     assert!(status.purged.is_some(), "{status:?}");
+    consensus.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_first_heartbeat_of_a_leader_changes_the_roles() {
+    let consensus = start_empty(Arc::new(MemoryDisk::new()), Options::with_multiplier(5)).await;
+    let mut status = consensus.watch();
+    for is_first in [true, false] {
+        let heartbeat = super::openraft_tests::append(0..0);
+        consensus
+            .raft
+            .append_entries(heartbeat)
+            .await
+            .unwrap()
+            .unwrap();
+        tokio::time::sleep(Duration::from_millis(60)).await;
+        let changed = tokio::time::timeout(Duration::ZERO, status.roles_changed()).await;
+        assert_eq!(changed.is_ok(), is_first);
+    }
     consensus.shutdown().await;
 }

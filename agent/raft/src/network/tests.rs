@@ -1,12 +1,11 @@
 use futures::stream;
 use openraft::entry::RaftEntry as _;
-use openraft_rt::AsyncRuntime as _;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::*;
 use crate::epochs::store::EpochStore;
 use crate::log::LogStore;
-use crate::runtime::TokioRuntime;
 use crate::transport::fake_net::{FakeNet, Server};
 use crate::types::{Entry, LogId};
 use agent_env::{MemoryDisk, SeededRandom, SystemClock};
@@ -129,25 +128,6 @@ fn peer(net: Arc<FakeNet>) -> Peer {
     Peer::new(shared, 2, &node)
 }
 
-/// A heartbeat is dropped after a fixed time. To open a connection may take several round trips, each as long as that.
-#[tokio::test(start_paused = true)]
-async fn connection_is_opened_for_heartbeats_that_do_not_wait_for_it() {
-    let net = Arc::new(FakeNet::new(Server::Admitting, Duration::from_millis(120)));
-    let mut peer = peer(net.clone());
-    for _ in 0..10 {
-        let option = RPCOption::new(Duration::from_millis(50));
-        let opened = peer.stream_append(stream::empty(), option);
-        if tokio::time::timeout(Duration::from_millis(50), opened)
-            .await
-            .is_ok_and(|opened| opened.is_ok())
-        {
-            assert_eq!(net.attempts(), 1);
-            return;
-        }
-    }
-    panic!("no connection after {} attempts", net.attempts());
-}
-
 #[tokio::test(start_paused = true)]
 async fn leader_connects_to_a_dead_server_less_than_ten_times_a_second() {
     for server in [Server::Down, Server::Refusing] {
@@ -208,36 +188,13 @@ async fn replaced_connection_ends_the_stream_of_appends_without_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn success_does_not_count_after_a_later_conflict() {
-    let server = peer(Arc::new(FakeNet::new(Server::Down, Duration::ZERO))).server;
-    let now = InstantOf::<TypeConfig>::now;
-    let early = now();
-    tokio::time::advance(Duration::from_millis(1)).await;
-    assert!(server.unless_outdated(Ok(id(5)), early).is_ok());
-    let conflict = StreamAppendError::Conflict(LogId::new_term_index(1, 4));
-    assert!(server.unless_outdated(Err(conflict), now()).is_ok());
-    assert!(server.unless_outdated(Ok(id(5)), early).is_err());
-    assert!(server.unless_outdated(Ok(id(5)), now()).is_ok());
-}
-
-#[test]
-fn refusal_of_a_pre_vote_carries_a_vote_only_if_its_term_is_news() {
-    let term_of = |vote| {
-        let refusal = VoteResponse::new(vote, id(9), false);
-        without_old_vote(refusal, 5).vote.leader_id.term
-    };
-    assert_eq!(term_of(Vote::new_committed(4, 2)), 0);
-    assert_eq!(term_of(Vote::new(5, 2)), 5);
-}
-
-/// The connection opens within openraft's timeout, and the response would come after it.
-#[tokio::test(start_paused = true)]
 async fn heartbeat_waits_for_a_response_after_its_interval() {
     let net = Arc::new(FakeNet::new(Server::Admitting, Duration::from_millis(50)));
-    let (mut peer, interval) = (peer(net), Duration::from_millis(60));
+    let (mut factory, interval) = (Factory(peer(net).server.shared), Duration::from_millis(60));
+    let mut peer = factory.new_heartbeat_client(2, &PeerNode::default()).await;
     let started = Instant::now();
     let heartbeat = peer.append_entries(append(0, 0, 0), RPCOption::new(interval));
-    assert!(TokioRuntime::timeout(interval, heartbeat).await.is_err());
+    assert!(heartbeat.await.is_err());
     let waited = started.elapsed().as_millis();
     assert!((250..300).contains(&waited), "{waited} ms");
 }
