@@ -103,7 +103,7 @@ impl Persistence {
     /// the next [`Persistence::store`] splits it.
     ///
     /// # Errors
-    /// A shortage of descriptors or memory: an agent that went on without these services would deregister them.
+    /// An unreadable directory, or a shortage of descriptors or memory: an agent that went on without these services would deregister them.
     pub(super) fn load_definitions(&mut self, table: &Table) -> Result<Definitions, Error> {
         let mut all = Definitions::default();
         self.checks.load(|file| {

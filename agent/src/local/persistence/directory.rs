@@ -73,16 +73,17 @@ impl<T: Clone> Directory<T> {
         &mut self,
         mut convert: impl FnMut(F) -> Result<(String, T), String>,
     ) -> Result<(), Error> {
-        let names = match unless_shortage(&self.path, self.disk.read_dir(&self.path))? {
+        let names = match self.disk.read_dir(&self.path) {
             Ok(names) => names,
-            // Without this directory, services could start without their checks.
-            Err(source) if self.is_of_checks() && self.disk.exists(&self.path) => {
-                return Err(Error::Read {
-                    path: self.path.clone(),
-                    source,
-                });
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotADirectory && !self.is_of_checks() => {
+                return Ok(());
             }
-            Err(_) => return Ok(()),
+            // To take it for empty would deregister services, and delete their checks or forget their failures.
+            Err(source) => {
+                let path = self.path.clone();
+                return Err(Error::Read { path, source });
+            }
         };
         let mut parse = |bytes: io::Result<Vec<u8>>| {
             let bytes = bytes.map_err(|e| e.to_string())?;
@@ -270,4 +271,20 @@ fn file_name(id: &str) -> String {
         name.push_str(&format!("~{one:08x}~{other:08x}"));
     }
     name
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_directory_is_not_an_empty_one() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("services");
+        let mut directory = Directory::<u16>::new(agent_env::Env::real().disk, path.clone());
+        assert!(directory.load_notes().is_ok());
+        // Unlike missing permissions, a loop also stops root.
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        assert!(directory.load_notes().is_err());
+    }
 }
