@@ -254,6 +254,13 @@ impl Driver<'_> {
             self.read_retry = Some((now + backoff.next_pause(random) * self.factor(), backoff));
         }
         sync.unread = failure;
+        if self
+            .local
+            .table()
+            .drop_kept_results(|own| sync.lists(own), now)
+        {
+            self.local.changed();
+        }
     }
 
     async fn write(&mut self, writes: Vec<Write>) {

@@ -78,7 +78,7 @@ struct ResultFile {
     id: String,
     status: CheckStatus,
     output: String,
-    /// 0 if no TTL is running.
+    /// 0 if the result has no deadline.
     expires_unix_ms: u64,
 }
 

@@ -26,6 +26,9 @@ const PROGRAM_DESCRIPTORS: u32 = 3;
 /// How long the start of the agent waits for the first results of checks.
 const START_PROBE_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// Duration from which a run may miss that time. The result of each such run is stored.
+const SLOW_RUN: Duration = Duration::from_millis(600);
+
 /// Maximum sleep if no deadline is pending.
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -106,7 +109,7 @@ pub(super) async fn start_checks(local: &Local, were_healthy: &BTreeSet<String>)
             || (own.row.status == CheckStatus::Critical && !own.definition.runs_program());
         is_early.then(|| first_run.clone())
     });
-    // A slow check has its initial status until it ends.
+    // Until a slower run ends, its check has the stored result while that is valid, and otherwise its initial status.
     let _ = tokio::time::timeout(START_PROBE_TIME_MAX, running.recv()).await;
 }
 
@@ -118,26 +121,30 @@ async fn check(local: Local, definition: Arc<CheckDefinition>, first_run: Option
         return alias::follow(&local, &definition, node, service).await;
     }
     if let Some(_running) = first_run {
-        let (status, output) = probe_once(&local, &definition).await;
-        local.report(&definition, status, &output);
+        run_once(&local, &definition).await;
         local.table().excuse_failure(&definition.id);
     }
     // Random delay, so that checks that are defined together do not run together.
     tokio::time::sleep(local.inner.env.random.time_below(definition.interval)).await;
     loop {
-        let (status, output) = probe_once(&local, &definition).await;
-        local.report(&definition, status, &output);
+        run_once(&local, &definition).await;
         tokio::time::sleep(definition.interval).await;
     }
 }
 
-async fn probe_once(local: &Local, definition: &Arc<CheckDefinition>) -> (CheckStatus, String) {
+async fn run_once(local: &Local, definition: &Arc<CheckDefinition>) {
     let (env, settings) = (&local.inner.env, &local.inner.settings);
     let _permit = wait_for_descriptors(env, &definition.kind).await;
     let tls = settings.tls.as_ref().and_then(|tls| tls.for_checks());
     let rerouted = local.table().rerouted(&definition.id);
     let current = rerouted.as_ref().unwrap_or(definition);
-    probe::run(env, current, tls.as_ref(), settings.output_max).await
+    let started = Instant::now();
+    let (status, output) = probe::run(env, current, tls.as_ref(), settings.output_max).await;
+    local.report(definition, status, &output);
+    if status != CheckStatus::Critical && started.elapsed() >= SLOW_RUN {
+        local.table().keep_result(definition, Instant::now());
+        local.changed();
+    }
 }
 
 /// Delays a check while the agent has no descriptors for it, which says nothing about the service.

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::table::{CatalogToken, Table};
+use super::table::{CatalogToken, LocalCheck, Table};
 use crate::rpc::Error;
 use agent_env::{Backoff, Random};
 use agent_state::{CheckStatus, Outcome};
@@ -104,6 +104,15 @@ impl SyncState {
             Ok(inventory) => self.confirmed.observe(table, inventory),
             Err(cause) => self.confirmed.observe_nothing(table, cause),
         }
+    }
+
+    /// Whether the catalog is known to show a check as at least as healthy as the table does.
+    pub(super) fn lists(&self, own: &LocalCheck) -> bool {
+        let theirs = self.confirmed.checks.get(&own.row.check_id);
+        self.unread.is_none()
+            && theirs.is_some_and(|theirs| {
+                theirs.row.service_id == own.row.service_id && theirs.row.status <= own.row.status
+            })
     }
 
     /// The most urgent changes that are due, as commands. Forgets the failures of changes that are no longer needed.

@@ -63,14 +63,14 @@ pub struct LocalCheck {
     pub(super) source: Source,
     /// `None` if it uses the token of its service.
     pub(super) token: Option<CatalogToken>,
-    /// Whether the status is only the initial one of a check that the agent is going to run.
+    /// Whether the agent has yet to run the check. Its status is the initial one, or that from before a restart until `expires`.
     pub(super) awaits_result: bool,
     exposure: Exposure,
     /// The exposed port from before a restart, until the check is exposed again.
     former_port: Option<u16>,
     /// When a changed output is written at the latest.
     output_due: Option<Instant>,
-    /// When the TTL expires.
+    /// When the TTL expires. For a slow check, when its next result is due at the latest.
     pub(super) expires: Option<Instant>,
     /// When the check became critical, without a break since. A status without a result does not count.
     critical_since: Option<Instant>,
@@ -272,7 +272,9 @@ impl Table {
             output_due: old.and_then(|old| old.output_due),
             expires: match definition.kind {
                 Kind::Ttl(ttl) => Some(now + ttl),
-                _ => None,
+                _ => old
+                    .filter(|old| old.definition.kind == definition.kind)
+                    .and_then(|old| old.expires),
             },
             definition: reuse(old.map(|old| &old.definition), definition),
             critical_since: None,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{LocalCheck, Table, is_local_alias};
 use crate::local::output::truncate;
-use crate::service_definition::Kind;
+use crate::service_definition::{CheckDefinition, Kind};
 use agent_env::bounded;
 use agent_state::CheckStatus;
 
@@ -20,7 +20,7 @@ const EXPIRED: &str = "TTL expired";
 pub(in crate::local) struct LastResult {
     pub(in crate::local) status: CheckStatus,
     pub(in crate::local) output: String,
-    /// When the TTL expires, if one is running.
+    /// The deadline of a TTL check, or of the result of a slow check.
     pub(in crate::local) expires: Option<Instant>,
 }
 
@@ -57,6 +57,35 @@ impl Table {
             return false;
         };
         self.set(id, status, output, now, random)
+    }
+
+    /// Lets the result of a slow run outlive a restart, until the next one would have been due.
+    pub(in crate::local) fn keep_result(
+        &mut self,
+        definition: &Arc<CheckDefinition>,
+        now: Instant,
+    ) {
+        if let Some(check) = self.checks.get_mut(&definition.id)
+            && Arc::ptr_eq(&check.definition, definition)
+        {
+            check.expires = Some(now + check.result_lifetime());
+        }
+    }
+
+    /// Ends the results from before a restart that the catalog lacks: only a new run puts an instance into service.
+    /// Returns whether anything changed.
+    pub(in crate::local) fn drop_kept_results(
+        &mut self,
+        is_listed: impl Fn(&LocalCheck) -> bool,
+        now: Instant,
+    ) -> bool {
+        let mut has_ended = false;
+        for check in self.checks.values_mut() {
+            if check.awaits_result && check.expires.is_some() && !is_listed(check) {
+                (check.expires, has_ended) = (Some(now), true);
+            }
+        }
+        has_ended && self.tick(now)
     }
 
     /// Keeps a failure at the start of the agent from counting towards thresholds and deregistration: the service may be
@@ -178,6 +207,12 @@ impl Table {
                 (Kind::Ttl(_), None) => (CheckStatus::Critical, expired(&result.output)),
                 (Kind::Maintenance, _) => continue,
                 (Kind::Alias { .. }, _) => (result.status, result.output.clone()),
+                (_, Some(expires)) if result.status < check.row.status => {
+                    check.expires = Some(expires.min(now + check.result_lifetime()));
+                    let row = Arc::make_mut(&mut check.row);
+                    (row.status, row.output) = (result.status, result.output.clone());
+                    continue;
+                }
                 // The service may have died with the agent, so only a new run improves on the initial status.
                 _ if result.status < check.row.status => continue,
                 _ => (result.status, result.output.clone()),
@@ -204,6 +239,15 @@ impl Table {
                 continue;
             };
             check.expires = None;
+            if !matches!(check.definition.kind, Kind::Ttl(_)) {
+                if check.awaits_result {
+                    let row = Arc::make_mut(&mut check.row);
+                    (row.status, row.output) =
+                        (row.status.max(check.definition.status), String::new());
+                    changed = true;
+                }
+                continue;
+            }
             let output = expired(&check.row.output);
             tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={id}");
             changed |= self.set_row(&id, CheckStatus::Critical, &output, now, 0);
@@ -248,6 +292,11 @@ impl LocalCheck {
     /// Whether the catalog may have an older output for now.
     pub(in crate::local) fn defers_output(&self) -> bool {
         self.output_due.is_some()
+    }
+
+    /// The longest time between two results while the agent runs.
+    fn result_lifetime(&self) -> Duration {
+        self.definition.interval + self.definition.timeout()
     }
 
     /// The new status after a result, if enough consecutive results agree; `None` for no change.

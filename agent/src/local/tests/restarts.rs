@@ -298,3 +298,32 @@ async fn no_power_loss_gives_a_replaced_check_its_new_initial_status() {
         assert_eq!(status(&agent.restart(&[]).await, "service:web"), Critical);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn slow_check_keeps_its_listed_status_until_its_next_result_is_due() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let files = [json!({"name": "web", "check": {"http": url, "interval": "1h", "timeout": "1h"}})];
+    for (is_listed, wanted) in [(true, Passing), (false, Critical)] {
+        let (agent, servers) = (TestAgent::new(), TestServers::new(None));
+        let local = agent.restart(&files).await;
+        let definition = local.check("service:web").unwrap().definition;
+        local.report(&definition, Passing, "");
+        local.table().keep_result(&definition, Instant::now());
+        local.store().await;
+        if is_listed {
+            local.start(servers.clone());
+            local.wait_for_catalog().await;
+        }
+        local.stop().await;
+
+        let local = agent.restart(&files).await;
+        local.start(servers);
+        local.wait_for_catalog().await;
+        assert_eq!(status(&local, "service:web"), wanted);
+        local
+            .table()
+            .tick(Instant::now() + Duration::from_secs(7200));
+        assert_eq!(status(&local, "service:web"), Critical);
+    }
+}
