@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::table::{missing, worst};
-use super::{CatalogToken, Local};
+use super::{CatalogToken, Cause, Local, Refusal};
 use crate::rpc::{ReadOptions, Reply};
 use crate::service_definition::CheckDefinition;
 use agent_env::with_jitter;
@@ -24,6 +24,8 @@ const WITHOUT_DETAILS: &str =
     "The aliased node or service is failing or missing. Details need a token that can read it";
 
 /// Reports the health of the target at each change. It is read with the check's token, or else with the agent's.
+///
+/// An outage of the servers is no result: the catalog would get it after the outage, and end the check's sessions.
 pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &str, service: &str) {
     let Some(servers) = local.wait_for_servers().await else {
         return;
@@ -31,6 +33,8 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
     let query = Query::NodeInfos {
         node: Some(node.to_owned()),
     };
+    // Whether the last read has reached a leader.
+    let mut has_leader = false;
     loop {
         let token_of_check = || local.table().token_of_check(&check.id).cloned();
         let (mut version, registered) = (local.watch(), token_of_check());
@@ -38,18 +42,23 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
             .clone()
             .filter(|token| *token != CatalogToken::Agent);
         let mut result = (CheckStatus::Critical, hidden(node, service));
-        let mut watch = None;
+        let (mut watch, had_leader, mut is_conclusive) = (None, has_leader, true);
         for token in own.into_iter().chain([CatalogToken::Agent]) {
-            match servers
+            let reply = servers
                 .read(&token, query.clone(), ReadOptions::default())
-                .await
-            {
+                .await;
+            has_leader = !reply
+                .as_ref()
+                .is_err_and(|error| Refusal::from(error).cause == Cause::Unavailable);
+            is_conclusive &= has_leader;
+            match reply {
                 Ok(reply) => {
                     if let Some(mut found) = health(&reply, node, service) {
                         if registered.as_ref() != Some(&token) && found.0 != CheckStatus::Passing {
                             WITHOUT_DETAILS.clone_into(&mut found.1);
                         }
                         (result, watch) = (found, Some((token, reply.index, WAIT)));
+                        is_conclusive = true;
                         break;
                     }
                     watch = Some((token, reply.index, HIDDEN_WAIT));
@@ -57,7 +66,10 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
                 Err(error) => result.1 = format!("Failed to read the aliased checks: {error}"),
             }
         }
-        local.report(check, result.0, &result.1);
+        // A read that fails between two responses has another cause than an outage.
+        if is_conclusive || (had_leader && has_leader) {
+            local.report(check, result.0, &result.1);
+        }
         if let Some((token, min_index, wait)) = watch {
             let options = ReadOptions {
                 min_index,
@@ -73,6 +85,7 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
                     continue;
                 }
             }
+            has_leader = false;
         }
         tokio::time::sleep(with_jitter(RETRY, &*local.inner.env.random)).await;
     }

@@ -598,3 +598,23 @@ async fn denied_service_is_written_when_the_tokens_change() {
     local.wait_for_catalog().await;
     assert_eq!(servers.services(), ["cache", "db", "web"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn alias_of_another_node_fails_for_a_denial_but_not_for_an_outage() {
+    for (error, wanted) in [
+        (RpcError::NoLeader, CheckStatus::Passing),
+        (RpcError::Denied("no".into()), CheckStatus::Critical),
+    ] {
+        let web = json!({"name": "web", "check": {"alias_node": "other", "status": "passing"}});
+        let local = TestAgent::new().restart(&[web]).await;
+        let servers = TestServers::new(Some(error));
+        local.start(servers.clone());
+        servers
+            .reads
+            .subscribe()
+            .wait_for(|reads| *reads > 20)
+            .await
+            .unwrap();
+        assert_eq!(local.check("service:web").unwrap().row.status, wanted);
+    }
+}
