@@ -221,11 +221,20 @@ fn redirect(
     location: &HeaderValue,
 ) -> io::Result<()> {
     let location = String::from_utf8_lossy(location.as_bytes());
-    let from = Url::parse(&request.uri().to_string());
+    let mut from = request.uri().to_string();
+    let address = host_header(request.uri());
+    if address.starts_with(':') {
+        from = from.replacen(address, &format!("localhost{address}"), 1);
+    }
+    let from = Url::parse(&from);
     let to = from.and_then(|from| from.join(&location));
     let to = parse_url(to.map_err(io::Error::other)?.as_str())?;
     // Credentials are for the first host, and those below it.
-    let host = |uri: &Uri| uri.host().unwrap_or_default().to_ascii_lowercase();
+    let host = |uri: &Uri| {
+        endpoint(uri)
+            .map_or("", |(host, ..)| host)
+            .to_ascii_lowercase()
+    };
     let (first_host, host) = (host(first), host(&to));
     let below = host.strip_suffix(&first_host);
     if !below.is_some_and(|below| below.is_empty() || below.ends_with('.')) {

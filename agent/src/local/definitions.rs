@@ -118,6 +118,9 @@ impl Definitions {
     }
 
     pub(super) fn insert_check(&mut self, check: CheckDefinition, source: Source) {
+        if let Some((old, _)) = self.checks.get(&check.id).filter(|(old, _)| *old != check) {
+            warn_about_shared_id(old);
+        }
         self.checks.insert(check.id.clone(), (check, source));
     }
 
@@ -163,6 +166,11 @@ impl Definitions {
         };
         sidecars.into_iter().map(assign).collect()
     }
+}
+
+/// Warns that a service, or the node, loses this check.
+pub(super) fn warn_about_shared_id(CheckDefinition { id, service_id, .. }: &CheckDefinition) {
+    tracing::warn!(target: "agent", "A check is replaced by another one with the same ID; to keep both, give each its own: check={id} service={service_id:?}");
 }
 
 /// Removes the checks from a service, in the order of [`ServiceDefinition::checks`].

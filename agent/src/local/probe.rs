@@ -40,7 +40,7 @@ pub(super) async fn run(
             Kind::Tcp { address, tls } => {
                 connect::tcp(env, address, tls.as_ref().map(secure)).await
             }
-            Kind::Udp { address } => connect::udp(env, address).await,
+            Kind::Udp { address } => connect::udp(env, address, timeout).await,
             Kind::Grpc { address, tls } => h2::grpc(env, address, tls.as_ref().map(secure)).await,
             Kind::H2ping { address, tls } => h2::ping(env, address, tls.as_ref().map(secure)).await,
             Kind::Script { args } => script::run(args, max, timeout).await,

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::definitions::{Definitions, Source};
+use super::definitions::{Definitions, Source, warn_about_shared_id};
 use crate::service_definition::{CheckDefinition, Kind, ServiceDefinition, sidecar_id};
 use agent_state::{Check, Node, Service};
 use agent_types::Secret;
@@ -249,6 +249,9 @@ impl Table {
             .as_ref()
             .filter(|_| definition.kind != Kind::Maintenance);
         if let Some(old) = old {
+            if old.row.service_id != service {
+                warn_about_shared_id(&old.definition);
+            }
             (row.status, row.output) = (old.row.status, old.row.output.clone());
             row.exposed_port = old.row.exposed_port;
         }

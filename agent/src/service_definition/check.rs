@@ -270,6 +270,7 @@ struct StringOrList(Vec<String>);
 impl<'de> Deserialize<'de> for StringOrList {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match Value::deserialize(deserializer)? {
+            Value::Null => Ok(Self::default()),
             Value::String(text) => Ok(Self(vec![text])),
             other => serde_json::from_value(other)
                 .map(Self)
@@ -352,7 +353,15 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
         &fields.h2ping,
         &fields.osservice,
     ];
-    let is_run = !args.is_empty() || probes.iter().any(|probe| !probe.is_empty());
+    let count =
+        usize::from(!args.is_empty()) + probes.iter().filter(|probe| !probe.is_empty()).count();
+    if count > 1 {
+        tracing::warn!(
+            target: "agent",
+            "check {:?}: only the first of HTTP, TCP, UDP, GRPC, H2PING, OSService and Args runs; define one check for each", fields.name
+        );
+    }
+    let is_run = count > 0;
     if let Some(why) = contradiction(fields, is_run, alias) {
         return Err(Error::Check(why.to_owned()));
     }

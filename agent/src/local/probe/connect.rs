@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio_rustls::rustls::{self, ClientConfig};
 
@@ -76,9 +77,9 @@ pub(super) async fn tcp(env: &Env, address: &str, tls: Option<TlsSettings<'_>>) 
 }
 
 /// Passes if the datagram is not rejected. A missing answer counts as success.
-pub(super) async fn udp(env: &Env, address: &str) -> Outcome {
+pub(super) async fn udp(env: &Env, address: &str, timeout: Duration) -> Outcome {
     /// How long to wait for a rejection.
-    const REJECTION_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
+    const REJECTION_TIMEOUT: Duration = Duration::from_millis(500);
     let attempt = async {
         let (host, port) = split(address)?;
         let found = env.net.resolve(host, port).await?;
@@ -92,7 +93,9 @@ pub(super) async fn udp(env: &Env, address: &str) -> Outcome {
         socket.connect(to).await?;
         socket.send(b"").await?;
         let mut answer = [0; 1];
-        match tokio::time::timeout(REJECTION_TIMEOUT, socket.recv(&mut answer)).await {
+        match tokio::time::timeout(REJECTION_TIMEOUT.min(timeout / 2), socket.recv(&mut answer))
+            .await
+        {
             Ok(Err(error)) => Err(error),
             Ok(Ok(_)) | Err(_) => Ok(()),
         }

@@ -48,7 +48,7 @@ pub(super) async fn os_service(name: &str) -> Outcome {
             let state = output.text().trim().to_owned();
             let status = match (status.is_some_and(|s| s.success()), state.as_str()) {
                 (true, _) => CheckStatus::Passing,
-                (false, "activating" | "reloading" | "deactivating") => CheckStatus::Warning,
+                (false, "activating" | "deactivating") => CheckStatus::Warning,
                 _ => CheckStatus::Critical,
             };
             (status, format!("service {name:?} is {state}"))

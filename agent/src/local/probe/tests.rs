@@ -91,6 +91,9 @@ async fn http_check_sends_the_configured_request_and_follows_redirects() {
         status == Passing && output.contains("GET /there"),
         "{output}"
     );
+    let without_host = address.replace("127.0.0.1", "http://");
+    let (status, output) = run(json!({"HTTP": without_host, "Header": {"X-A": null}})).await;
+    assert_eq!(status, Passing, "{output}");
     let address = serve(&[redirect]).await;
     let (status, _) =
         run(json!({"HTTP": format!("http://{address}"), "DisableRedirects": true})).await;
@@ -201,6 +204,14 @@ async fn open_ports_pass_and_closed_ports_are_critical() {
         status == Critical && output.contains("missing port"),
         "{output}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_udp_port_passes_within_a_short_timeout() {
+    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
+    let address = socket.local_addr().expect("bound").to_string();
+    let (status, output) = run(json!({"UDP": address, "Timeout": "300ms"})).await;
+    assert_eq!(status, Passing, "{output}");
 }
 
 #[tokio::test]

@@ -56,6 +56,19 @@ impl Table {
         let Some(status) = check.apply_thresholds(status) else {
             return false;
         };
+        if check.awaits_result || status != check.row.status {
+            match status {
+                CheckStatus::Critical => {
+                    tracing::warn!(target: "agent", "Check is now critical: check={id}")
+                }
+                CheckStatus::Warning => {
+                    tracing::warn!(target: "agent", "Check is now warning: check={id}")
+                }
+                CheckStatus::Passing => {
+                    tracing::info!(target: "agent", "Check is now passing: check={id}")
+                }
+            }
+        }
         self.set(id, status, output, now, random)
     }
 
@@ -316,7 +329,8 @@ impl LocalCheck {
                 if self.failures >= definition.failures_before_critical {
                     Some(CheckStatus::Critical)
                 } else if self.failures >= definition.failures_before_warning {
-                    Some(CheckStatus::Warning)
+                    // A failure must not return a critical instance to service.
+                    Some(self.row.status.max(CheckStatus::Warning))
                 } else {
                     None
                 }

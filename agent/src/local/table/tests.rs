@@ -480,6 +480,16 @@ fn thresholds_count_consecutive_results() {
 }
 
 #[test]
+fn failure_does_not_improve_a_critical_check() {
+    let mut test = TestTable::new();
+    test.check(json!({"Name": "c", "TCP": "h:1", "Interval": "1s", "SuccessBeforePassing": 2, "FailuresBeforeWarning": 1, "FailuresBeforeCritical": 3}));
+    for result in [Critical, Passing, Critical] {
+        test.table.report("c", result, "", test.now, 0);
+        assert_eq!(test.status("c").0, Critical);
+    }
+}
+
+#[test]
 fn service_that_is_critical_for_too_long_is_deregistered() {
     let mut test = TestTable::new();
     test.put(
