@@ -86,6 +86,11 @@ pub trait Datagrams: Send + Sync {
         &'a self,
         buffer: &'a mut [u8],
     ) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>>;
+    /// Announces the only peer. A socket of the kernel then fails to receive if that peer's port is closed.
+    fn connect(&self, peer: SocketAddr) -> BoxFuture<'_, io::Result<()>> {
+        let _ = peer;
+        std::future::ready(Ok(())).boxed()
+    }
     /// As [`Datagrams::send_to`], but never waits. Returns `WouldBlock` if it would have to, or if this socket does not
     /// support it.
     fn try_send_to(&self, data: &[u8], to: SocketAddr) -> io::Result<usize> {

@@ -67,6 +67,10 @@ impl Datagrams for KernelDatagrams {
         .boxed()
     }
 
+    fn connect(&self, peer: SocketAddr) -> BoxFuture<'_, io::Result<()>> {
+        self.socket.connect(mapped(peer, self.is_ipv6)).boxed()
+    }
+
     fn try_send_to(&self, data: &[u8], to: SocketAddr) -> io::Result<usize> {
         self.socket.try_send_to(data, mapped(to, self.is_ipv6))
     }

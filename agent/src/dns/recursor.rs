@@ -29,6 +29,7 @@ pub(super) struct Recursors {
     settings: Dns,
     permits: Semaphore,
     warning: LimitWarning,
+    failure_warning: LimitWarning,
 }
 
 impl Recursors {
@@ -38,6 +39,7 @@ impl Recursors {
             settings,
             permits: Semaphore::new(IN_FLIGHT_MAX),
             warning: LimitWarning::new(),
+            failure_warning: LimitWarning::new(),
         }
     }
 
@@ -73,19 +75,20 @@ impl Recursors {
                     Transport::Tcp => self.send_tcp(server, &question).await,
                 }
             };
-            match tokio::time::timeout(self.settings.recursor_timeout, response).await {
-                Ok(Ok(mut answer)) if is_useful(&answer) => {
+            let response = tokio::time::timeout(self.settings.recursor_timeout, response).await;
+            match response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+                Ok(mut answer) if is_useful(&answer) => {
                     answer[..2].copy_from_slice(client_id);
                     if over == Transport::Udp && answer.len() > usize::from(DATAGRAM_MAX) {
                         return truncated(&answer, packet);
                     }
                     return Some(answer);
                 }
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => {
-                    tracing::debug!(target: "dns", %server, %error, "recurse failed");
+                Ok(_) => {}
+                Err(error) if self.failure_warning.is_due() => {
+                    tracing::warn!(target: "dns", %server, %error, "recurse failed")
                 }
-                Err(_) => tracing::debug!(target: "dns", %server, "recurse timed out"),
+                Err(error) => tracing::debug!(target: "dns", %server, %error, "recurse failed"),
             }
         }
         None
@@ -99,9 +102,18 @@ impl Recursors {
         let Ok(packet) = query.to_vec() else {
             return Vec::new();
         };
-        let answer = self.forward(&packet, Transport::Udp).await;
-        let message = answer.and_then(|answer| Message::from_vec(&answer).ok());
-        message.map_or_else(Vec::new, |message| message.answers)
+        let mut records = Vec::new();
+        for over in [Transport::Udp, Transport::Tcp] {
+            let answer = self.forward(&packet, over).await;
+            let Some(message) = answer.and_then(|answer| Message::from_vec(&answer).ok()) else {
+                break;
+            };
+            records = message.answers;
+            if !message.metadata.truncation {
+                break;
+            }
+        }
+        records
     }
 
     async fn send_udp(&self, server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
@@ -110,6 +122,7 @@ impl Recursors {
             SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
         };
         let socket = self.env.net.bind_udp(SocketAddr::new(any, 0)).await?;
+        socket.connect(server).await?;
         socket.send_to(question, server).await?;
         let mut buffer = vec![0; RECEIVED_MAX];
         loop {

@@ -491,6 +491,23 @@ impl<A: Api> Resolver<A> {
                 let content = found.await;
                 content.map(Some)
             }
+            ParsedName::Reverse(ip) if self.recursors.is_configured() => {
+                // Most addresses are not the cluster's, so their names must not depend on its servers.
+                let found = tokio::time::timeout(
+                    lookup.settings.recursor_timeout,
+                    lookup.reverse(ip, question),
+                );
+                let found = Box::pin(found)
+                    .await
+                    .unwrap_or(Err(crate::rpc::Error::NoLeader));
+                if found.is_err()
+                    && let Some(answer) = self.recursors.forward(packet, over).await
+                    && Message::from_vec(&answer).is_ok_and(|answer| !answer.answers.is_empty())
+                {
+                    return Some(answer);
+                }
+                found
+            }
             ParsedName::Reverse(ip) => lookup.reverse(ip, question).await,
             ParsedName::External => Ok(None),
         };

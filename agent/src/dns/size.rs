@@ -5,7 +5,7 @@ use hickory_proto::op::{Edns, Message, MessageType, Metadata, Query, ResponseCod
 use hickory_proto::rr::Record;
 use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsCode, EdnsOption};
 
-use super::answer::Content;
+use super::answer::{Content, Group};
 use super::records::Writer;
 
 /// Offset of the four counts in the header of a message.
@@ -119,21 +119,49 @@ pub(super) fn encode(
     }
     // Binary search for the largest number that fits: `fits` groups do, `too_many` do not.
     let (mut fits, mut too_many) = (0, max);
-    let mut best = encode_first(head, content, limits, 0, true)?;
+    let mut best = None;
     while too_many - fits > 1 {
         let middle = fits.midpoint(too_many);
         match fitting(middle, true) {
-            Some(bytes) => (fits, best) = (middle, bytes),
+            Some(bytes) => (fits, best) = (middle, Some(bytes)),
             None => too_many = middle,
         }
     }
-    if fits == 0
-        && let Some(bytes) = fitting(1, false)
-    {
-        // An answer without its additional records is better than none.
+    // An answer without its additional records is better than none, and so is a part of one.
+    if let Some(bytes) = best.or_else(|| fitting(1, false)) {
         return Ok(bytes);
     }
-    Ok(best)
+    if let Some(first) = content.groups.first()
+        && first.answers.len() + content.authorities.len() > 1
+    {
+        let alone = |record: &Record| Group {
+            answers: vec![record.clone()],
+            additionals: Vec::new(),
+        };
+        let parts = Content {
+            groups: first.answers.iter().map(alone).collect(),
+            ..Content::without_records(content.code)
+        };
+        return encode(
+            head,
+            &parts,
+            Limits {
+                answers: usize::MAX,
+                ..limits
+            },
+        );
+    }
+    // Without the flag, the response would say that the name has no such records.
+    encode_first(
+        head,
+        content,
+        Limits {
+            report_truncation: true,
+            ..limits
+        },
+        0,
+        true,
+    )
 }
 
 /// Encodes a response with the first `count` groups of its content, regardless of its length.
@@ -202,7 +230,6 @@ mod tests {
     use hickory_proto::rr::rdata::{A, SRV};
     use hickory_proto::rr::{Name, RData, RecordType};
 
-    use super::super::answer::Group;
     use super::*;
 
     fn request(payload: Option<u16>) -> Message {
@@ -263,6 +290,22 @@ mod tests {
             assert!(marked || answers == 9, "{bytes}");
             // No more would fit: a group takes 32 bytes.
             assert!(answers == 0 || encoded.len() + 32 > bytes, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn oversized_group_is_cut_and_never_looks_like_no_data() {
+        let (request, mut content) = (request(None), content(1));
+        content.groups[0].answers = vec![content.groups[0].answers[0].clone(); 40];
+        for (bytes, wanted) in [(512, (29, 0, false)), (40, (0, 0, true))] {
+            let limits = Limits {
+                bytes,
+                ..Limits::datagram(None, 3)
+            };
+            assert_eq!(
+                decode(&encode(&head(&request), &content, limits).unwrap()),
+                wanted
+            );
         }
     }
 

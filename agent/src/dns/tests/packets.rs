@@ -97,7 +97,12 @@ async fn recursor(code: ResponseCode) -> SocketAddr {
         let mut buffer = [0; 4096];
         loop {
             let (len, from) = socket.recv_from(&mut buffer).await.unwrap();
-            let answer = answer(&buffer[..len], code);
+            let mut answer = answer(&buffer[..len], code);
+            if buffer[13..].starts_with(b"large") {
+                // A response with the flag TC, and without records.
+                answer = buffer[..len].to_vec();
+                answer[2] |= 0x82;
+            }
             socket.send_to(&answer, from).await.unwrap();
         }
     });
@@ -158,4 +163,43 @@ async fn external_names_are_forwarded_to_recursors() {
     let alone = TestServer::new(&format!("recursors = [\"{broken}\"]"));
     let got = alone.ask("example.com.", RecordType::A).await;
     assert_eq!(code(&got), ResponseCode::ServFail);
+}
+
+#[tokio::test]
+async fn alias_is_resolved_despite_a_closed_port_and_a_truncated_response() {
+    // A connected socket rejects datagrams from all others.
+    let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let closed = socket.local_addr().unwrap();
+    socket.connect(closed).unwrap();
+    let good = recursor(ResponseCode::NoError).await;
+    for (first, host) in [(closed, "small.example"), (good, "large.example")] {
+        let dns = TestServer::new(&format!(
+            "recursors = [\"{first}\", \"{good}\"]\ndns_config {{ recursor_timeout = \"1h\" }}"
+        ));
+        dns.register(node("n", host), vec![], vec![]);
+        let got = tokio::time::timeout(
+            Duration::from_secs(120),
+            dns.ask("n.node.consul.", RecordType::A),
+        );
+        assert_eq!(got.await.unwrap().answers.len(), 2, "{host}");
+    }
+}
+
+#[tokio::test]
+async fn without_servers_recursors_may_find_a_reverse_name_but_not_deny_it() {
+    for (theirs, wanted) in [
+        (ResponseCode::NoError, ResponseCode::NoError),
+        (ResponseCode::NXDomain, ResponseCode::ServFail),
+    ] {
+        let fake = FakeNode {
+            broken: true,
+            ..FakeNode::default()
+        };
+        let address = recursor(theirs).await;
+        let dns = TestServer::of(fake, &format!("recursors = [\"{address}\"]"));
+        assert_eq!(
+            code(&dns.ask("9.0.0.127.in-addr.arpa.", RecordType::PTR).await),
+            wanted
+        );
+    }
 }
