@@ -39,25 +39,57 @@ pub(crate) fn to_wan(answer: &mut Answer) {
 }
 
 fn node(node: &mut Arc<Node>) {
-    if let Some(address) = node.tagged_addresses.get(WAN).cloned() {
+    if let Some(address) = wan_address(&node.address, |tag| node.tagged_addresses.get(tag)) {
         Arc::make_mut(node).address = address;
     }
 }
 
 fn service(service: &mut Arc<Service>) {
-    if let Some(wan) = service.tagged_addresses.get(WAN).cloned() {
-        let service = Arc::make_mut(service);
-        service.address = wan.address;
-        if wan.port != 0 {
-            service.port = wan.port;
-        }
+    let tagged = &service.tagged_addresses;
+    let port = tagged.get(WAN).map_or(0, |wan| wan.port);
+    if let Some(address) = wan_address(&service.address, |tag| Some(&tagged.get(tag)?.address)) {
+        Arc::make_mut(service).address = address;
     }
+    if port != 0 {
+        Arc::make_mut(service).port = port;
+    }
+}
+
+/// The address with the tag `wan`, or else with the WAN tag of the same family, if it differs from `own`.
+fn wan_address<'a>(own: &str, tagged: impl Fn(&str) -> Option<&'a String>) -> Option<String> {
+    let family = if own.contains(':') {
+        "wan_ipv6"
+    } else {
+        "wan_ipv4"
+    };
+    let found = [WAN, family]
+        .into_iter()
+        .filter_map(tagged)
+        .find(|address| !address.is_empty());
+    found.filter(|address| *address != own).cloned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use agent_state::{ServiceAddress, ServiceHealth};
+
+    #[test]
+    fn address_of_the_same_family_stands_in_for_a_missing_one() {
+        for (own, wan, wanted) in [("lan", "wan", "wan"), ("lan", "", "v4"), ("::1", "", "::1")] {
+            let tagged = [
+                (WAN.to_owned(), wan.to_owned()),
+                ("wan_ipv4".to_owned(), "v4".to_owned()),
+            ];
+            let mut row = Arc::new(Node {
+                address: own.into(),
+                tagged_addresses: tagged.into(),
+                ..Node::default()
+            });
+            node(&mut row);
+            assert_eq!(row.address, wanted);
+        }
+    }
 
     #[test]
     fn wan_addresses_replace_the_others() {

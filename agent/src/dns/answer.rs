@@ -216,12 +216,14 @@ impl RecordBuilder<'_> {
     /// The name of an instance in an SRV record, and its address.
     fn target<'n>(&self, node: &'n Node, service: &'n Service) -> Option<(Name, &'n str)> {
         let address = self.instance_address(node, service);
-        let name = match address.parse::<IpAddr>() {
+        let Ok(ip) = address.parse::<IpAddr>() else {
             // A host name is used directly, and resolved elsewhere: the target must not be an alias.
-            Err(_) => return Some((host_name(address)?, "")),
-            Ok(_) if address == node.address => self.node_name(&node.node)?,
-            Ok(ip) => self.name_in_domain(&[&hex_address(ip), "addr", self.datacenter])?,
+            return Some((host_name(address)?, ""));
         };
+        let of_node = (address == node.address).then(|| self.node_name(&node.node));
+        let name = of_node
+            .flatten()
+            .or_else(|| self.name_in_domain(&[&hex_address(ip), "addr", self.datacenter]))?;
         Some((name, address))
     }
 
@@ -355,7 +357,7 @@ fn weight(entry: &ServiceHealth) -> u16 {
 
 /// The address record, or the CNAME record of a host name, that matches the requested type.
 fn address_records(name: &Name, address: &str, ttl: u32, kind: RecordType) -> Vec<Record> {
-    let data = match (address.parse(), kind) {
+    let data = match (address.parse().map(|ip: IpAddr| ip.to_canonical()), kind) {
         (Ok(IpAddr::V4(ip)), RecordType::A | RecordType::ANY) => RData::A(A(ip)),
         (Ok(IpAddr::V6(ip)), RecordType::AAAA | RecordType::ANY) => RData::AAAA(AAAA(ip)),
         (Ok(_), _) => return Vec::new(),

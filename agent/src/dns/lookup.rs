@@ -33,8 +33,8 @@ pub(super) struct Lookup<A> {
     pub(super) domains: Domains,
     /// Whether answers from other datacenters contain WAN addresses.
     pub(super) translate_wan_addrs: bool,
-    /// Whether to translate addresses in this datacenter's answers: set for remote ones, see [`Lookup::at`].
-    pub(super) translate_answers: bool,
+    /// The agent's datacenter. That of `domains` is another one after [`Lookup::at`].
+    pub(super) local_datacenter: String,
 }
 
 impl<A: Api> Lookup<A> {
@@ -186,13 +186,18 @@ impl<A: Api> Lookup<A> {
             reader: self.reader.clone(),
             env: self.env.clone(),
             settings: self.settings.clone(),
-            translate_answers: self.translate_wan_addrs,
+            local_datacenter: self.local_datacenter.clone(),
             translate_wan_addrs: self.translate_wan_addrs,
             domains: Domains {
                 datacenter,
                 ..self.domains.clone()
             },
         }
+    }
+
+    /// Whether answers from a datacenter have WAN addresses.
+    fn translates(&self, datacenter: &str) -> bool {
+        self.translate_wan_addrs && datacenter != self.local_datacenter
     }
 
     /// This lookup with other settings.
@@ -203,6 +208,7 @@ impl<A: Api> Lookup<A> {
             env: self.env.clone(),
             settings,
             domains: self.domains.clone(),
+            local_datacenter: self.local_datacenter.clone(),
             ..*self
         }
     }
@@ -211,7 +217,6 @@ impl<A: Api> Lookup<A> {
     pub(super) fn with_token(&self, secret: Secret) -> Self {
         Self {
             reader: Reader::Token(secret),
-            translate_answers: false,
             ..self.at(self.domains.datacenter.clone())
         }
     }
@@ -245,7 +250,7 @@ impl<A: Api> Lookup<A> {
             domain,
             name: question.name(),
             kind: question.query_type(),
-            is_translated: self.translate_answers,
+            is_translated: self.translates(&self.domains.datacenter),
             unix_seconds: self.env.clock.unix_ms() / 1000,
         }
     }
@@ -320,7 +325,7 @@ impl<A: Api> Lookup<A> {
     /// Reads the local state, unless it is staler than the settings allow.
     async fn read_as(&self, reader: Reader, query: Query) -> Result<Reply, rpc::Error> {
         let mut reply = self.read_with_max_stale(reader, query).await?;
-        if self.translate_answers {
+        if self.translates(&self.domains.datacenter) {
             translate::to_wan(&mut reply.answer);
         }
         Ok(reply)

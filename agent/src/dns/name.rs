@@ -92,18 +92,22 @@ pub(super) enum ParsedName {
 impl Domains {
     /// Parses a name.
     pub(super) fn parse(&self, name: &Name, kind: RecordType) -> ParsedName {
-        for domain in std::iter::once(&self.main).chain(&self.others) {
-            if domain.zone_of(name) {
-                let count = name.iter().count() - domain.iter().count();
-                let labels = name.iter().take(count);
-                let labels = labels.map(|label| std::str::from_utf8(label).map(str::to_lowercase));
-                return match labels.collect::<Result<Vec<_>, _>>() {
-                    Ok(labels) => {
-                        ParsedName::InDomain(self.parse_labels(&labels, kind), domain.clone())
-                    }
-                    Err(_) => ParsedName::InDomain(NameTarget::Unknown, domain.clone()),
-                };
-            }
+        let domains = std::iter::once(&self.main).chain(&self.others);
+        let parsed = domains.filter(|domain| domain.zone_of(name)).map(|domain| {
+            let count = name.iter().count() - domain.iter().count();
+            let labels = name.iter().take(count);
+            let labels = labels.map(|label| std::str::from_utf8(label).map(str::to_lowercase));
+            let labels = labels.collect::<Result<Vec<_>, _>>();
+            let target = labels.map_or(NameTarget::Unknown, |labels| {
+                self.parse_labels(&labels, kind)
+            });
+            (target, domain)
+        });
+        // One domain may be inside the other. The inner one counts, if the name has a meaning there.
+        let best = parsed
+            .max_by_key(|(target, domain)| (*target != NameTarget::Unknown, domain.iter().count()));
+        if let Some((target, domain)) = best {
+            return ParsedName::InDomain(target, domain.clone());
         }
         match reverse(name) {
             Some(ip) => ParsedName::Reverse(ip),

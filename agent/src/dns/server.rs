@@ -172,7 +172,7 @@ impl<A: Api> Server<A> {
                 env,
                 settings: dns,
                 translate_wan_addrs,
-                translate_answers: false,
+                local_datacenter: datacenter.clone(),
                 domains: Domains {
                     main: domain,
                     others: alt_domain.into_iter().collect(),

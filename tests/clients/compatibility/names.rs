@@ -84,6 +84,10 @@ const DETAILS: &[&str] = &[
     "Queries are answered with records of their type only: no A for TXT, no PTR for A, and a CNAME for CNAME.",
     "Unknown names below `addr` and `virtual` do not exist (Consul: they have no records), and the domain itself exists.",
     "Unknown reverse names are refused if there is no recursor (Consul: SERVFAIL).",
+    "`recursors` are IP addresses, not host names. Only queries of class IN are passed on.",
+    "At most three host names are resolved for one answer, and their records keep their own TTL. SRV answers have no TXT records.",
+    "`lan_ipv4` and `lan_ipv6` count only if the address is of the other family, and `wan` comes before `wan_ipv4` and `wan_ipv6`.",
+    "Names below `connect`, `ingress` and `virtual` have one label. Consul ignores further ones.",
 ];
 
 /// Compares every row with a server. `ask` returns the response code of an answer, and whether it has records.

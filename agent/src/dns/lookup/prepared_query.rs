@@ -33,15 +33,17 @@ impl<A: Api> Lookup<A> {
             self.sort_by_distance(&reader, &query.service.near, client, &mut instances)
                 .await?;
         }
-        let datacenter = executed.failed_over_to.as_deref();
+        let datacenter = executed
+            .failed_over_to
+            .as_deref()
+            .unwrap_or(builder.datacenter);
         let builder = RecordBuilder {
-            datacenter: datacenter.unwrap_or(builder.datacenter),
-            is_translated: builder.is_translated
-                || datacenter.is_some() && self.translate_wan_addrs,
+            datacenter,
+            is_translated: self.translates(datacenter),
             ..*builder
         };
         let ttl = agent_types::duration::parse(&query.dns.ttl).ok();
-        Ok(builder.instances(&query.service.service, &instances, ttl))
+        Ok(builder.instances(&query.service.service.to_lowercase(), &instances, ttl))
     }
 
     fn reader_with(&self, authority: Authority<'_>) -> Reader {

@@ -76,3 +76,45 @@ async fn udp_selects_by_tag_once_an_instance_has_it() {
         );
     }
 }
+
+#[tokio::test]
+async fn unusual_names_and_addresses_are_answered() {
+    let dns = TestServer::new(
+        "alt_domain = \"alt.consul\"\ndns_config { service_ttl { \"web\" = \"5s\" } }",
+    );
+    dns.web(
+        &"n".repeat(64),
+        "10.0.0.1",
+        service("", 80, &[]),
+        CheckStatus::Passing,
+    );
+    assert_eq!(
+        data(&dns, "web.service.alt", RecordType::SRV).await,
+        ["1 7 80 0a000001.addr.dc1.alt.consul."]
+    );
+    let hiding = TestServer::of(dns.fake.clone(), "alt_domain = \"service.consul\"");
+    assert_eq!(
+        data(&hiding, "web.service", RecordType::A).await,
+        ["10.0.0.1"]
+    );
+
+    dns.register(node("mapped", "::ffff:10.0.0.2"), vec![], vec![]);
+    assert_eq!(data(&dns, "mapped.node", RecordType::A).await, ["10.0.0.2"]);
+
+    dns.register(node("long", "0:0::A"), vec![], vec![]);
+    let reverse = format!("a.{}ip6.arpa.", "0.".repeat(31));
+    assert_eq!(dns.ask(&reverse, RecordType::PTR).await.answers.len(), 1);
+
+    dns.prepare(PreparedQuery {
+        name: "q".into(),
+        service: agent_state::QueryService {
+            service: "Web".into(),
+            ..Default::default()
+        },
+        ..Default::default()
+    });
+    assert_eq!(
+        dns.ask("q.query.consul.", RecordType::A).await.answers[0].ttl,
+        5
+    );
+}

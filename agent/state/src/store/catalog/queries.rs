@@ -227,9 +227,12 @@ impl Catalog {
     /// registrations.
     pub(in crate::store) fn owners_of(&self, address: &str) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
         let rows = || self.nodes.values();
-        let nodes = rows().filter(|row| row.node.address == address);
+        // An IPv6 address has several spellings.
+        let ipv6 = address.parse::<std::net::Ipv6Addr>().ok();
+        let is_it = |own: &str| own == address || (ipv6.is_some() && own.parse().ok() == ipv6);
+        let nodes = rows().filter(|row| is_it(&row.node.address));
         let services = rows().flat_map(|row| row.services.values());
-        let services = services.filter(|service| service.address == address);
+        let services = services.filter(|service| is_it(&service.address));
         (
             nodes.map(|row| row.node.clone()).collect(),
             services.cloned().collect(),
