@@ -1,6 +1,7 @@
 //! Prepared queries: templates, failover, and the choice of instances. Pure, but for the reads of an execution.
 
 mod execute;
+pub(crate) mod near;
 
 use regex_lite::Captures;
 

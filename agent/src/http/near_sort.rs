@@ -9,48 +9,23 @@ use agent_types::coordinate::RttOrder;
 
 /// The value of `?near=` that means the agent which receives the request.
 const AGENT: &str = "_agent";
-/// The value that means the node from which the request comes. Only for prepared queries, as in Consul. Also the name of
-/// the parameter with that address, which the server adds.
+/// The parameter with the client's address, which the server adds for `Near` of prepared queries.
 pub(super) const CALLER: &str = "_ip";
 
 /// Sorts results by the distance of their nodes; does nothing without `?near=`.
 pub(super) struct NearSort(Option<RttOrder>);
 
 impl NearSort {
-    /// The order from the request's `?near=`.
+    /// The order from the request's `?near=`. A node without network coordinates has none.
     pub(super) async fn from_params<A: Api>(
         server: &Server<A>,
         params: &Params,
     ) -> Result<Self, Error> {
-        Self::from_node(server, params, params.get("near").unwrap_or_default()).await
-    }
-
-    /// The order by distance from a node. A node without network coordinates has none.
-    pub(super) async fn from_node<A: Api>(
-        server: &Server<A>,
-        params: &Params,
-        node: &str,
-    ) -> Result<Self, Error> {
-        let caller;
-        let node: &str = match node {
+        let node: &str = match params.get("near").unwrap_or_default() {
             // Coordinates of different datacenters cannot be compared.
             _ if server.is_remote_datacenter() => return Ok(Self(None)),
             "" => return Ok(Self(None)),
             AGENT => &server.settings().node_name,
-            CALLER => {
-                let Some(address) = params.get(CALLER) else {
-                    return Ok(Self(None));
-                };
-                let address = address.to_owned();
-                match read_now(server, params, Query::AddressOwners { address }).await? {
-                    Answer::AddressOwners { nodes, .. } => caller = nodes,
-                    _ => return Err(super::endpoints::catalog::unexpected()),
-                }
-                match caller.first() {
-                    Some(caller) => &caller.node,
-                    None => return Ok(Self(None)),
-                }
-            }
             node => node,
         };
         let Answer::Coordinates(rows) = read_now(server, params, Query::Coordinates).await? else {

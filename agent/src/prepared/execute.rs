@@ -1,10 +1,10 @@
 //! The execution of a prepared query, over a [`Reader`] that HTTP, DNS and the mesh provide.
 
-use super::{failover, health_query, matches, render};
+use super::{failover, health_query, matches, near, render};
 use crate::rpc::{self, Reply};
 use crate::translate;
 use agent_acl::HIDDEN_SECRET;
-use agent_state::{Answer, PreparedQuery, PreparedSearch, Query, ServiceHealth};
+use agent_state::{Answer, PreparedQuery, PreparedSearch, Query, SearchOrigin, ServiceHealth};
 
 /// Whose permissions a read has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(crate) enum Authority<'a> {
 
 impl<'a> Authority<'a> {
     /// The permissions with which a query searches. A client agent is not told the token of a query.
-    pub(crate) fn of(query: &'a PreparedQuery) -> Self {
+    fn of(query: &'a PreparedQuery) -> Self {
         match query.token.as_str() {
             "" | HIDDEN_SECRET => Self::Caller,
             secret => Self::Token(secret),
@@ -68,6 +68,53 @@ pub(crate) struct Executed<E> {
     pub(crate) failovers: u32,
     /// Those among them that did not respond.
     pub(crate) failures: Vec<(String, E)>,
+    /// The request for a server that searches with the query's token.
+    request: PreparedSearch,
+}
+
+impl<E: From<rpc::Error> + Send> Executed<E> {
+    /// Sorts the instances by their distance from a node, unless they are in a datacenter of the failover.
+    ///
+    /// # Errors
+    /// If a read fails.
+    pub(crate) async fn sort<R: Reader<Error = E>>(
+        &mut self,
+        reader: &mut R,
+        origin: Option<SearchOrigin>,
+    ) -> Result<(), E> {
+        let Some(origin) = origin.filter(|_| self.failovers == 0 && self.instances.len() > 1)
+        else {
+            return Ok(());
+        };
+        if has_hidden_token(&self.query) {
+            let search = Query::PreparedSearch(Box::new(PreparedSearch {
+                origin: Some(origin.clone()),
+                ..self.request.clone()
+            }));
+            if let Ok(reply) = reader.read(Authority::Caller, None, search).await
+                && let Answer::Keys(ranking) = reply.answer
+            {
+                near::sort(&mut self.instances, &ranking);
+                return Ok(());
+            }
+        }
+        let authority = Authority::of(&self.query);
+        let from = match origin {
+            SearchOrigin::Node(node) => Some(node),
+            SearchOrigin::Address(address) => near::owner(
+                &reader
+                    .read(authority, None, Query::AddressOwners { address })
+                    .await?
+                    .answer,
+            ),
+        };
+        if let Some(from) = from {
+            let coordinates = reader.read(authority, None, Query::Coordinates).await?;
+            let ranking = near::ranking(&from, &coordinates.answer, &self.instances);
+            near::sort(&mut self.instances, &ranking);
+        }
+        Ok(())
+    }
 }
 
 /// Executes the query with this name or ID. `connect` asks for the service's mesh endpoints.
@@ -87,10 +134,16 @@ pub(crate) async fn execute<R: Reader>(
     let Some(query) = query else {
         return Ok(Outcome::NoSuchQuery);
     };
-    let mut search = Search::<R::Error> {
-        name,
-        query: &query,
+    let request = PreparedSearch {
+        name: name.to_owned(),
+        modify_index: query.modify_index,
         connect,
+        failover: None,
+        origin: None,
+    };
+    let mut search = Search::<R::Error> {
+        request: &request,
+        query: &query,
         refusal: None,
     };
     let mut instances = search.run(reader, None).await?;
@@ -119,6 +172,7 @@ pub(crate) async fn execute<R: Reader>(
         failed_over_to,
         failovers,
         failures,
+        request,
     })))
 }
 
@@ -146,9 +200,8 @@ fn has_hidden_token(query: &PreparedQuery) -> bool {
 
 /// The search for the instances of a query.
 struct Search<'a, E> {
-    name: &'a str,
+    request: &'a PreparedSearch,
     query: &'a PreparedQuery,
-    connect: bool,
     /// Why no server has searched with the query's token, if ACLs then hid instances from the caller.
     refusal: Option<E>,
 }
@@ -163,10 +216,8 @@ impl<E: From<rpc::Error> + Send> Search<'_, E> {
         let mut refusal = None;
         if has_hidden_token(self.query) {
             let search = Query::PreparedSearch(Box::new(PreparedSearch {
-                name: self.name.to_owned(),
-                modify_index: self.query.modify_index,
-                connect: self.connect,
                 failover: failover.map(str::to_owned),
+                ..self.request.clone()
             }));
             let found = reader.read(Authority::Caller, None, search).await;
             match found {
@@ -180,7 +231,7 @@ impl<E: From<rpc::Error> + Send> Search<'_, E> {
                 Err(error) => refusal = Some(error),
             }
         }
-        let health = health_query(self.query, self.connect);
+        let health = health_query(self.query, self.request.connect);
         let reply = reader
             .read(Authority::of(self.query), failover, health)
             .await?;

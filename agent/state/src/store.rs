@@ -85,7 +85,7 @@ pub use mesh_topology::{GatewayBackend, GraphAnswer, GraphQuery, ServiceTopology
 pub use prepared::{
     PreparedQuery, PreparedQueryCommand, QueryDns, QueryFailover, QueryService, QueryTemplate,
 };
-pub use query::{Answer, Mergeable, PreparedSearch, Query, ServiceGroup};
+pub use query::{Answer, Mergeable, PreparedSearch, Query, SearchOrigin, ServiceGroup};
 pub use restore::{INDEX_MAX, RESTORE_PART_BYTES, RestoreCommand};
 pub use revisions::{
     Difference, Edit, RevisedTable, RevisionAnswer, RevisionCommand, RevisionQuery,

@@ -266,6 +266,11 @@ impl RttOrder {
         Some(Self { from, places })
     }
 
+    /// Whether a node has a coordinate.
+    pub fn knows(&self, node: &str) -> bool {
+        self.places.contains_key(&node.to_lowercase())
+    }
+
     /// Sorts entries by distance, nearest first. The sort is stable; nodes without a coordinate come last.
     pub fn sort<T>(&self, entries: &mut [T], node: impl Fn(&T) -> &str) {
         entries.sort_by_cached_key(|entry| {

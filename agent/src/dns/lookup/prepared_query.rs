@@ -5,11 +5,10 @@ use std::net::IpAddr;
 use super::Lookup;
 use crate::dns::answer::{Content, RecordBuilder};
 use crate::dns::{Api, Reader};
-use crate::prepared::{self, Authority, Outcome};
+use crate::prepared::{self, Authority, Outcome, near};
 use crate::rpc::{self, Reply};
-use agent_state::{Answer, Query, ServiceHealth};
+use agent_state::Query;
 use agent_types::Secret;
-use agent_types::coordinate::RttOrder;
 
 impl<A: Api> Lookup<A> {
     /// Executes a prepared query. `client` is the address of who asks.
@@ -19,20 +18,22 @@ impl<A: Api> Lookup<A> {
         client: IpAddr,
         builder: &RecordBuilder<'_>,
     ) -> Result<Content, rpc::Error> {
-        let executed = match prepared::execute(&mut DnsReader(self), name, false).await? {
+        let mut executed = match prepared::execute(&mut DnsReader(self), name, false).await? {
             Outcome::Executed(executed) => *executed,
             Outcome::NoSuchQuery => return Ok(builder.nx_domain()),
         };
         for (datacenter, error) in &executed.failures {
             tracing::error!(target: "dns", %datacenter, %error, "Failed querying for service in datacenter");
         }
-        let (query, mut instances) = (&executed.query, executed.instances);
-        self.shuffle(&mut instances);
-        if executed.failovers == 0 {
-            let reader = self.reader_with(Authority::of(query));
-            self.sort_by_distance(&reader, &query.service.near, client, &mut instances)
-                .await?;
-        }
+        self.shuffle(&mut executed.instances);
+        let client = client.to_canonical().to_string();
+        let origin = near::origin(
+            &executed.query.service.near,
+            &self.domains.node,
+            Some(&client),
+        );
+        executed.sort(&mut DnsReader(self), origin).await?;
+        let (query, instances) = (&executed.query, executed.instances);
         let datacenter = executed
             .failed_over_to
             .as_deref()
@@ -52,43 +53,6 @@ impl<A: Api> Lookup<A> {
             Authority::Agent => Reader::Agent,
             Authority::Token(secret) => Reader::Token(Secret(secret.to_owned())),
         }
-    }
-
-    /// Sorts by the distance from a node, if its coordinate is known.
-    async fn sort_by_distance(
-        &self,
-        reader: &Reader,
-        near: &str,
-        client: IpAddr,
-        instances: &mut [ServiceHealth],
-    ) -> Result<(), rpc::Error> {
-        let of_client;
-        let near: &str = match near {
-            "" => return Ok(()),
-            "_agent" => &self.domains.node,
-            "_ip" => {
-                let address = client.to_canonical().to_string();
-                let owners = Query::AddressOwners { address };
-                let found = self.read_as(reader.clone(), owners).await?.answer;
-                let Answer::AddressOwners { nodes, .. } = found else {
-                    return Ok(());
-                };
-                of_client = nodes;
-                match of_client.first() {
-                    Some(node) => &node.node,
-                    None => return Ok(()),
-                }
-            }
-            node => node,
-        };
-        let places = self.read_as(reader.clone(), Query::Coordinates).await?;
-        if let Answer::Coordinates(rows) = places.answer {
-            let places = rows.iter().map(|row| (row.node.as_str(), &row.place));
-            if let Some(order) = RttOrder::new(near, places) {
-                order.sort(instances, |entry| &entry.node.node);
-            }
-        }
-        Ok(())
     }
 }
 

@@ -14,7 +14,7 @@ use crate::http::blocking::{
 };
 use crate::http::error::Error;
 use crate::http::json;
-use crate::http::near_sort::NearSort;
+use crate::http::near_sort::CALLER;
 use crate::http::request::{Params, Request};
 use crate::http::response::{Response, empty};
 use crate::http::unknown_fields::UnknownFields;
@@ -225,24 +225,25 @@ async fn execute<A: Api>(
             .map_err(|_| Error::bad_request(format!("Bad limit {text:?}")))?,
     };
     let mut reader = RequestReader::new(server, params);
-    let executed = match prepared::execute(&mut reader, name, params.is_set("connect")).await? {
+    let mut executed = match prepared::execute(&mut reader, name, params.is_set("connect")).await? {
         prepared::Outcome::Executed(executed) => *executed,
         prepared::Outcome::NoSuchQuery => return Err(not_found()),
     };
     for (datacenter, error) in &executed.failures {
         tracing::error!(target: "http", %datacenter, error = %error.text, "Failed querying for service in datacenter");
     }
-    let (query, mut found) = (&executed.query, executed.instances);
-    shuffle(server, &mut found);
-    // Who asks knows better where it is than who wrote the query.
-    let near = params.non_empty("near").unwrap_or(&query.service.near);
-    let own = with_authority(server, Authority::of(query));
-    let near = NearSort::from_node(own.as_ref().unwrap_or(server), params, near).await?;
-    if executed.failovers == 0 {
-        near.sort(&mut found, |entry| &entry.node.node);
+    let (headers, meta) = reader.last.take().ok_or_else(unexpected)?;
+    shuffle(server, &mut executed.instances);
+    let near = params
+        .non_empty("near")
+        .unwrap_or(&executed.query.service.near);
+    let origin = prepared::near::origin(near, &server.settings().node_name, params.get(CALLER));
+    // Coordinates of different datacenters cannot be compared.
+    if !server.is_remote_datacenter() {
+        executed.sort(&mut reader, origin).await?;
     }
+    let (query, mut found) = (&executed.query, executed.instances);
     found.truncate(if limit == 0 { usize::MAX } else { limit });
-    let (headers, meta) = reader.last.ok_or_else(unexpected)?;
     let executed = Executed {
         service: &query.service.service,
         nodes: found.iter().map(HealthView::of).collect(),
@@ -434,7 +435,8 @@ impl Body {
         PreparedQuery {
             id,
             name,
-            session,
+            // The state finds the queries of a session by this spelling.
+            session: Uuid::try_parse(&session).map_or(session, |id| id.to_string()),
             token,
             template: QueryTemplate {
                 kind: template.kind,

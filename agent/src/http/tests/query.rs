@@ -196,9 +196,25 @@ async fn a_query_ends_with_its_session() {
     bench.register("a");
     let session = bench.put("/v1/session/create", "").await.json()["ID"].clone();
     bench
-        .prepare(json!({"Session": session, "Service": {"Service": "web"}}))
+        .prepare(json!({"Session": session.as_str().unwrap().to_uppercase(), "Service": {"Service": "web"}}))
         .await;
     let path = format!("/v1/session/destroy/{}", session.as_str().unwrap());
     bench.put(&path, "").await.is(200, "true");
     bench.get("/v1/query").await.is(200, "[]");
+}
+
+#[tokio::test]
+async fn the_near_node_comes_first_without_a_coordinate() {
+    let bench = TestServer::new();
+    let nodes: Vec<_> = (0..8).map(|number| format!("n{number}")).collect();
+    for node in &nodes {
+        bench.web(node, &[], CheckStatus::Passing);
+    }
+    bench
+        .prepare(json!({"Name": "q", "Service": {"Service": "web"}}))
+        .await;
+    for node in nodes {
+        let path = format!("/v1/query/q/execute?limit=1&near={node}");
+        assert_eq!(bench.nodes(&path).await, [node]);
+    }
 }

@@ -4,8 +4,8 @@ use futures::future::BoxFuture;
 
 use crate::node::security::access::Caller;
 use crate::node::{Error, Node, ReadOptions, Reply, Server};
-use crate::prepared::{health_query, matches, render};
-use agent_state::{Answer, PreparedSearch, Query};
+use crate::prepared::{health_query, matches, near, render};
+use agent_state::{Answer, PreparedSearch, Query, SearchOrigin};
 
 impl Node {
     /// Answers [`Query::PreparedSearch`]. The reply has only instances that an execution of the query may show.
@@ -54,6 +54,20 @@ impl Node {
                 .await?;
             if let Answer::ServiceHealth(instances) = &mut reply.answer {
                 instances.retain(|entry| matches(&query, entry));
+                if let Some(origin) = search.origin.clone() {
+                    let from = match origin {
+                        SearchOrigin::Node(name) => Some(name),
+                        SearchOrigin::Address(address) => near::owner(
+                            &node
+                                .read(Query::AddressOwners { address }, at_once.clone())
+                                .await?
+                                .answer,
+                        ),
+                    };
+                    let coordinates = node.read(Query::Coordinates, at_once.clone()).await?.answer;
+                    let ranking = from.map(|from| near::ranking(&from, &coordinates, instances));
+                    reply.answer = Answer::Keys(ranking.unwrap_or_default());
+                }
             }
             Ok(reply)
         })

@@ -237,6 +237,17 @@ pub struct PreparedSearch {
     pub connect: bool,
     /// A datacenter of its failover; `None` for its own.
     pub failover: Option<String>,
+    /// If set, the answer is [`Answer::Keys`]: the nodes of the instances that have a known distance, nearest first.
+    pub origin: Option<SearchOrigin>,
+}
+
+/// The node from which a prepared query measures distances. Append only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SearchOrigin {
+    /// The node with this name.
+    Node(String),
+    /// The node with this IP address.
+    Address(String),
 }
 
 /// Services that the control plane for Envoy lists. Append only.

@@ -76,7 +76,20 @@ fn every_agent_executes_a_prepared_query_with_its_token() {
         "query",
         json!({"Name": "q", "Token": MANAGEMENT_TOKEN, "Service": service}),
     );
+    // Only the query's token may find the node with the client's address.
+    let own = json!({"Node": "node-own", "Address": "127.0.0.1", "Service": {"Service": "web"}});
+    write("PUT", "catalog/register", own);
+    let service = json!({"Service": "web", "Near": "_ip"});
+    write(
+        "POST",
+        "query",
+        json!({"Name": "near", "Token": MANAGEMENT_TOKEN, "Service": service}),
+    );
     for name in ["A", "B", "C", "D"] {
+        for _ in 0..8 {
+            let text = request(&cluster, name, "GET", "/v1/query/near/execute?limit=1", "").text();
+            assert!(text.contains("node-own"), "{name}: {text}");
+        }
         for mode in ["", "stale", "cached"] {
             tests::eventually(&format!("{name} finds one with ?{mode}"), || {
                 let text = cluster[name]
