@@ -156,6 +156,8 @@ fn report<'a>(
             Err(error) if error.is_reported(worker.cache.failures(key)) => {
                 Step::Stalled(Stall::refused(step, error.to_string()))
             }
+            // The cluster is not Ready for a spec whose objects may be missing.
+            Err(_) if *step == Step::Steady && !driver.has_tried_all_objects() => return Ok(false),
             _ => overdue(step, spent, observed).map_or_else(|| step.clone(), Step::Stalled),
         };
         let mut status = driver.status(observed, &shown, Timestamp::now());

@@ -191,6 +191,11 @@ impl Kube {
         self.problems.as_deref().unwrap_or_default()
     }
 
+    /// Whether each object was applied, or found to be impossible.
+    pub fn has_tried_all_objects(&self) -> bool {
+        self.workloads_applied
+    }
+
     /// Adds what was found to be impossible. An empty list means that everything was possible.
     pub fn add_problems(&mut self, found: impl IntoIterator<Item = Problem>) {
         let known = self.problems.get_or_insert_default();

@@ -4,7 +4,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{ended, three};
-use crate::fake_kube::FakeKube;
+use crate::fake_kube::{Cut, FakeKube};
 use crate::image_check::{rounds, settle, settled};
 use crate::security::unprotected;
 
@@ -117,4 +117,26 @@ async fn agents_with_an_expired_certificate_are_restarted_one_server_at_a_time()
     );
     drop(world);
     ended(&platform, 3, "restarted");
+}
+
+#[tokio::test]
+async fn a_generation_is_not_ready_after_a_transient_error_for_one_of_its_objects() {
+    let platform = settled(unprotected(1)).await;
+    settle(&platform).await;
+    platform
+        .world()
+        .change("service", json!({"labels": {"team": "a"}}));
+    platform.world().cut = Some((0, Cut::Conflict));
+    for is_applied in [false, true] {
+        rounds(&platform, 1).await;
+        let cluster = platform.world().cluster().clone();
+        let is_current =
+            cluster["status"]["observedGeneration"] == cluster["metadata"]["generation"];
+        assert_eq!(
+            is_current && is_ready(&platform),
+            is_applied,
+            "{}",
+            platform.why()
+        );
+    }
 }
