@@ -186,6 +186,7 @@ pub(crate) fn run(
         raft.as_ref().map(RuntimeThread::event_loop),
         log,
         &former_members,
+        signals::shutdown_delay(variable)?,
     ))
 }
 
@@ -223,9 +224,10 @@ async fn serve(
     raft: Option<EventLoop>,
     log: Log,
     former_members: &[SocketAddr],
+    shutdown_delay: Duration,
 ) -> Result<u8, Error> {
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
-    let mut signals = signals::listen(signals::shutdown_delay()?)?;
+    let mut signals = signals::listen(shutdown_delay)?;
     // Before the node reads its certificates, so that no change is missed.
     let is_automatic = reloader.current().auto_reload_config;
     let auto_reload = is_automatic.then(|| auto_reload::prepare(reloader.clone()));
@@ -233,7 +235,12 @@ async fn serve(
         let watchdog = shortage::retry_async(async || {
             let variable = |name: &str| std::env::var(name).ok();
             let keep_alive = reloader.service_manager().keep_alive(&variable)?;
-            Watchdog::start(Arc::clone(&env.disk), log.clone(), keep_alive)
+            Watchdog::start(
+                Arc::clone(&env.disk),
+                log.clone(),
+                keep_alive,
+                shutdown_delay,
+            )
         });
         let watchdog = watchdog.await?;
         let started = shortage::retry_async(async || {

@@ -61,8 +61,10 @@ pub(super) fn decide(signal: Signal, leaving: bool, config: &Config) -> Action {
 }
 
 /// The value of [`SHUTDOWN_DELAY`]: the time that load balancers need to stop sending new connections.
-pub(super) fn shutdown_delay() -> std::io::Result<Duration> {
-    let text = std::env::var(SHUTDOWN_DELAY).unwrap_or_default();
+pub(super) fn shutdown_delay(
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> std::io::Result<Duration> {
+    let text = variable(SHUTDOWN_DELAY).unwrap_or_default();
     if text.is_empty() {
         return Ok(Duration::ZERO);
     }

@@ -43,6 +43,7 @@ struct Shared {
     disk: Arc<dyn Disk>,
     log: Log,
     keep_alive: Option<KeepAlive>,
+    shutdown_delay: Duration,
 }
 
 impl Watchdog {
@@ -54,6 +55,7 @@ impl Watchdog {
         disk: Arc<dyn Disk>,
         log: Log,
         keep_alive: Option<KeepAlive>,
+        shutdown_delay: Duration,
     ) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             agent: ArcSwapOption::empty(),
@@ -61,6 +63,7 @@ impl Watchdog {
             disk,
             log,
             keep_alive,
+            shutdown_delay,
         });
         let (started, has_started) = mpsc::channel();
         let own = Arc::clone(&shared);
@@ -99,7 +102,7 @@ impl Shared {
     fn run(&self, started: impl FnOnce()) -> io::Result<()> {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build()?.block_on(async {
-            let signals = signals::listen(signals::shutdown_delay()?)?;
+            let signals = signals::listen(self.shutdown_delay)?;
             started();
             let others = async {
                 tokio::join!(self.observe(), self.keep_alive(), self.limit_stops(signals));
