@@ -22,9 +22,6 @@ const CONFLICTS_MAX: usize = 32;
 /// What to do about two processes with one node id.
 pub(crate) const DUPLICATE_REMEDY: &str = "One of the two runs on a copy of the other's data directory: stop the copy. To make a separate cluster from it, run `agent clone DATA_DIR`; to make a new node, start it with an empty data directory.";
 
-/// End of a refusal for which the holder was asked. Earlier releases refuse by their member list, which may be outdated.
-const VERIFIED: &str = ", which is running";
-
 /// A contact that was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
@@ -41,7 +38,7 @@ pub struct Conflict {
 }
 
 impl Conflict {
-    /// A second process with the node id of a living member; `reason` is from [`in_use`].
+    /// A second process with the node id of a living member; `reason` is from [`super::refusal::in_use`].
     pub(crate) fn duplicate(refused: &Identity, tags: Tags, reason: &str) -> Self {
         let alarm = Alarm {
             kind: AlarmKind::DuplicateIdentity,
@@ -57,19 +54,6 @@ impl Conflict {
             outsider: None,
         }
     }
-}
-
-/// Why `newcomer` is refused.
-pub(crate) fn in_use(newcomer: &Identity, holder: &Identity) -> String {
-    format!(
-        "node id {} of '{}' at {} is in use by '{}' at {}{VERIFIED}",
-        newcomer.id, newcomer.name, newcomer.addr, holder.name, holder.addr
-    )
-}
-
-/// Whether a refusal says that `id` is in use by another process.
-pub(crate) fn says_in_use(reason: &str, id: Uuid) -> bool {
-    reason.starts_with(&format!("node id {id} of ")) && reason.ends_with(VERIFIED)
 }
 
 /// The recent conflicts.

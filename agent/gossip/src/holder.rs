@@ -17,14 +17,8 @@ use super::encryption::Sealer;
 use super::identity::Identity;
 use super::record::Record;
 use super::snapshot::{self, Snapshot};
-use super::{JoinError, Settings, StartError, Status, sync};
+use super::{JoinError, RefusalKind, Settings, StartError, Status, sync};
 use agent_env::{Env, Shortage};
-
-/// Start of the refusal of a node that is not the expected one.
-pub(crate) const OTHER_NODE: &str = "this is another node than the expected one";
-
-/// Refusal of a node that has left.
-pub(crate) const HAS_LEFT: &str = "this node has left the pool";
 
 /// Time for an answer after the connection was accepted.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -78,7 +72,9 @@ impl Prober<'_> {
     async fn presence(&self, address: SocketAddr, request: &Exchange) -> Presence {
         match self.ask(address, FrameKind::Fetch, request).await {
             None => Presence::Frozen,
-            Some(Err(JoinError::Refused { reason, .. })) if !says_gone(&reason) => Presence::Alive,
+            Some(Err(JoinError::Refused { kind, .. })) if kind != RefusalKind::Gone => {
+                Presence::Alive
+            }
             // This machine may have run out of descriptors or ports, which says nothing about the other.
             Some(Err(JoinError::Connect { source, .. })) if is_local_failure(&source) => {
                 sleep(self.connect_time).await;
@@ -206,11 +202,6 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
             Presence::Frozen | Presence::Gone => return Ok(()),
         }
     }
-}
-
-/// Whether a refusal says that the expected node is not at that address any more.
-pub(crate) fn says_gone(reason: &str) -> bool {
-    reason.starts_with(OTHER_NODE) || reason == HAS_LEFT
 }
 
 /// The sender of a request that only asks. Without entries, such a request changes nothing.

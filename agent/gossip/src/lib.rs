@@ -58,6 +58,7 @@ mod metadata;
 mod pages;
 mod probes;
 mod record;
+mod refusal;
 mod replay_window;
 mod search;
 mod settings;
@@ -80,6 +81,7 @@ pub use holder::check_not_running;
 pub use keyring::{KeyText, KeyringOp};
 pub use known_servers::KnownServer;
 pub use member_list::MemberList;
+pub use refusal::RefusalKind;
 pub use settings::Settings;
 pub use start::start;
 pub use swim::interval_factor;
@@ -260,6 +262,8 @@ pub enum JoinError {
     Refused {
         /// The resolved address.
         address: SocketAddr,
+        /// The cause, as far as it matters to this node.
+        kind: RefusalKind,
         /// The reason.
         reason: String,
     },
@@ -567,9 +571,14 @@ impl Gossip {
             address,
             source: io::Error::new(io::ErrorKind::NotConnected, "gossip is shut down here"),
         };
+        let refused = |reason| JoinError::Refused {
+            address,
+            kind: RefusalKind::Other,
+            reason,
+        };
         // The request would tell it about all members.
         if let Some(reason) = self.settings().refusal_of(address) {
-            return Err(JoinError::Refused { address, reason });
+            return Err(refused(reason));
         }
         let kind = FrameKind::Join;
         let request = self
@@ -587,7 +596,7 @@ impl Gossip {
                     reason,
                     successor,
                 },
-                Refusal::Other(reason) => JoinError::Refused { address, reason },
+                Refusal::Other(reason) => refused(reason),
             })?;
         Ok(id)
     }

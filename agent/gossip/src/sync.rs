@@ -12,11 +12,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::codec::{DecodeError, Exchange, FRAME_HEAD, FrameKind, decode_frame_head, encode_frame};
-use super::conflicts::{Conflict, says_in_use};
+use super::conflicts::Conflict;
 use super::driver::Command;
 use super::encryption::{self, OpenError, Sealer, is_encrypted_stream, is_of_consul, was_closed};
 use super::keyring::KeyringOp;
-use super::{JoinError, Shared, Tags};
+use super::{JoinError, RefusalKind, Shared, Tags};
 use agent_env::{BoxStream, Env, Listener};
 
 /// Time limit of an exchange, on both sides.
@@ -83,8 +83,8 @@ pub(crate) async fn exchange(
     let stream = connect(env, addr, DEADLINE).await?;
     let answer = exchange_on(stream, shared.sealer.as_deref(), addr, kind, request).await;
     let own = &request.hello.identity;
-    if let Err(JoinError::Refused { reason, .. }) = &answer
-        && says_in_use(reason, own.id)
+    if let Err(JoinError::Refused { reason, kind, .. }) = &answer
+        && *kind == RefusalKind::IdInUse(own.id)
     {
         let conflict = Conflict::duplicate(own, Tags::new(), reason);
         shared.conflicts.record(conflict);
@@ -109,10 +109,14 @@ pub(crate) async fn exchange_on(
         FrameKind::Accept => {
             Exchange::decode(&payload).map_err(|e| protocol(StreamError::Decode(e)))
         }
-        FrameKind::Refuse => Err(JoinError::Refused {
-            address: addr,
-            reason: String::from_utf8_lossy(&payload).into_owned(),
-        }),
+        FrameKind::Refuse => {
+            let reason = String::from_utf8_lossy(&payload).into_owned();
+            Err(JoinError::Refused {
+                address: addr,
+                kind: RefusalKind::decode(&reason),
+                reason,
+            })
+        }
         _ => Err(protocol(StreamError::Kind)),
     }
 }

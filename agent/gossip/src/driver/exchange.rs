@@ -11,12 +11,12 @@ use uuid::Uuid;
 
 use super::super::affiliation::is_server;
 use super::super::codec::{Entry, Exchange, FrameKind, Item};
-use super::super::conflicts::{Conflict, in_use};
+use super::super::conflicts::Conflict;
 use super::super::events::{collision, is_active};
-use super::super::holder::{HAS_LEFT, OTHER_NODE};
 use super::super::identity::Identity;
 use super::super::pages::Paging;
 use super::super::record::Intent;
+use super::super::refusal::{HAS_LEFT, OTHER_NODE, in_use};
 use super::super::settings::ALL_DATACENTERS;
 use super::super::swim::Due;
 use super::super::{JoinError, sync};

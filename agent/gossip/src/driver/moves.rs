@@ -9,9 +9,10 @@ use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::super::codec::{Entry, Exchange, FrameKind};
-use super::super::conflicts::{Conflict, in_use};
+use super::super::conflicts::Conflict;
 use super::super::holder::{CONNECT_TIME_MIN, Presence, Prober};
 use super::super::identity::Identity;
+use super::super::refusal::in_use;
 use super::{Command, Driver, Phase, Refusal};
 
 /// Most members of a joining pool that are probed before the answer. One copy is enough to refuse it.

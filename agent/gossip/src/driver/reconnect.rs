@@ -11,8 +11,8 @@ use uuid::Uuid;
 use super::super::affiliation::{CLUSTER, is_server};
 use super::super::codec::FrameKind;
 use super::super::events::is_active;
-use super::super::holder::says_gone;
 use super::super::identity::Identity;
+use super::super::refusal::RefusalKind;
 use super::super::swim::Due;
 use super::super::{JoinError, Status};
 use super::{Driver, ExchangePurpose, Phase};
@@ -79,7 +79,7 @@ impl Driver {
 
     /// Handles a failed attempt. A node that runs and refuses is asked to join, so that both sides report the reason.
     pub(super) fn reconnect_failed(&mut self, target: Target, error: &JoinError) {
-        if matches!(error, JoinError::Refused { reason, .. } if !says_gone(reason)) {
+        if matches!(error, JoinError::Refused { kind, .. } if *kind != RefusalKind::Gone) {
             let request = self.request(FrameKind::Join, Some(target.id));
             self.send_request(
                 request,

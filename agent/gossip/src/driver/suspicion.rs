@@ -10,8 +10,8 @@ use foca::{Incarnation, State};
 
 use super::super::JoinError;
 use super::super::codec::{Entry, FrameKind};
-use super::super::holder::says_gone;
 use super::super::identity::Identity;
+use super::super::refusal::RefusalKind;
 use super::super::swim::{Due, SuspectCheck};
 use super::{Driver, ExchangePurpose, Phase, log_failure};
 
@@ -98,7 +98,7 @@ impl Driver {
                 source.kind() == io::ErrorKind::ConnectionRefused
             }
             // Another node has the address.
-            Some(JoinError::Refused { reason, .. }) => says_gone(reason),
+            Some(JoinError::Refused { kind, .. }) => *kind == RefusalKind::Gone,
             _ => false,
         };
         if refused {

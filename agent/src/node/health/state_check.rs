@@ -106,14 +106,9 @@ impl StateCheck {
 impl Node {
     /// Has the leader compare the state of all servers now.
     pub async fn verify_state(&self) -> Result<StateReport, Error> {
-        match self.call_leader(Request::VerifyState).await {
-            Ok(Answer::StateReport(report)) => Ok(report),
-            Ok(_) => Err(Error::Unknown),
-            Err(Error::Refused(why)) if why.contains("another version") => Err(Error::Refused(
-                "the leader runs a release before 0.3.0, which cannot compare states: upgrade it first"
-                    .to_owned(),
-            )),
-            Err(error) => Err(error),
+        match self.call_leader(Request::VerifyState).await? {
+            Answer::StateReport(report) => Ok(report),
+            _ => Err(Error::Unknown),
         }
     }
 }
