@@ -26,6 +26,7 @@ pub use crate::rpc::{
     Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply,
 };
 pub use datacenters::wan::UnreachableDatacenter;
+pub(crate) use datacenters::wan::node_of_wan_name;
 pub use health::alarms::Cause;
 pub use health::leadership::{Obstacle, ObstacleKind};
 pub(crate) use health::liveness::VitalTask;
@@ -243,7 +244,12 @@ impl Node {
     /// Forces a failed member into the left state; with `prune` it is removed from the member list at once.
     pub async fn force_leave(&self, name: &str, prune: bool) -> Result<(), Error> {
         tracing::info!(target: "consul", "Force leaving node: node={name}");
-        let found = self.inner.gossip.force_leave(name, prune).await;
+        let mut found = self.inner.gossip.force_leave(name, prune).await;
+        if let Some(wan) = &self.inner.wan {
+            let datacenter = &self.config().datacenter;
+            let name = datacenters::wan::wan_name(node_of_wan_name(name, datacenter), datacenter);
+            found = found.or(wan.gossip.force_leave(&name, prune).await);
+        }
         found.map_err(|_| Error::NoSuchMember(name.to_owned()))
     }
 

@@ -506,8 +506,8 @@ impl Gossip {
         self.ask(|reply| Command::Leave { reply }).await;
     }
 
-    /// Forces a failed member into the left state; with `prune`, removes it from all member lists. Has no effect on a
-    /// member that is alive.
+    /// Forces a failed member into the left state; with `prune`, removes it from all member lists. The failure may
+    /// be detected later. Has no effect on a member that runs.
     ///
     /// # Errors
     /// No member has this name, ignoring case.

@@ -14,6 +14,7 @@ use agent_raft::transport;
 use agent_state::{Answer, Command, KvCommand, KvOp, KvWrite, Outcome, Query, Session};
 
 mod connections;
+mod pools;
 mod startup;
 mod versions;
 

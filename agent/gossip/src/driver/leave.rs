@@ -10,11 +10,10 @@ use tokio::time::{Instant, timeout_at};
 
 use super::super::affiliation::cluster_of;
 use super::super::codec::{FrameKind, Item};
-use super::super::events::is_active;
 use super::super::record::Intent;
 use super::super::snapshot::Snapshot;
 use super::super::swim::Due;
-use super::super::sync;
+use super::super::{Status, sync};
 use super::{Command, Driver, Phase, SNAPSHOT_DELAY, log_failure};
 
 /// Number of members that are notified over TCP, with a confirmation.
@@ -102,13 +101,13 @@ impl Driver {
         }
     }
 
-    /// Forces a failed member into the left state, or removes it. Has no effect on a member that is alive, which
-    /// refutes it where it is considered dead.
+    /// Forces a failed member into the left state, or removes it. A member that is listed as alive may have just
+    /// died: the intent takes effect when it fails, unless it has refuted it.
     pub(super) fn force_leave(&mut self, name: &str, prune: bool) -> bool {
         let Some(member) = self.view.by_name(name) else {
             return false;
         };
-        if member.id == self.settings.id || is_active(member.status) {
+        if member.id == self.settings.id || member.status == Status::Leaving {
             return true;
         }
         let intent = if prune {

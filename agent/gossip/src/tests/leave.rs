@@ -120,8 +120,15 @@ async fn force_leave_and_prune_apply_to_all_members() {
 #[tokio::test]
 async fn force_leave_has_no_effect_on_a_living_member() {
     let peers = pool(&["A", "B"]).await;
+    let generation = |me: &Peer| me.member(&peers[1]).map(|member| member.generation);
+    let before = generation(&peers[0]);
     peers[0].gossip.force_leave("B", false).await.unwrap();
     assert_eq!(peers[0].status_of(&peers[1]), Some(Status::Alive));
+    peers[0]
+        .wait_until("B has refuted it", |me| generation(me) > before)
+        .await;
+    peers[1].gossip.shutdown().await;
+    peers[0].wait_for_status(&peers[1], Status::Failed).await;
     assert_eq!(
         peers[0].gossip.force_leave("zz", false).await,
         Err(NotFound("zz".to_owned()))
@@ -138,4 +145,12 @@ async fn failed_members_are_reaped_after_the_reconnect_timeout() {
     a.wait_until("B is removed", |me| me.member(&b).is_none())
         .await;
     assert_eq!(event_texts(&mut events), ["failed B", "reaped B"]);
+}
+
+#[tokio::test]
+async fn force_leave_applies_to_a_member_whose_failure_is_not_detected_yet() {
+    let peers = pool(&["A", "B"]).await;
+    peers[1].gossip.shutdown().await;
+    peers[0].gossip.force_leave("B", false).await.unwrap();
+    peers[0].wait_for_status(&peers[1], Status::Left).await;
 }

@@ -24,6 +24,7 @@ mod outage;
 mod routing_table;
 
 pub use outage::UnreachableDatacenter;
+pub(crate) use routing_table::node_of_wan_name;
 pub(in crate::node) use routing_table::{RoutingTable, WAN_JOIN_PORT, wan_name};
 
 /// Interval of attempts to join servers to the WAN pool when no member has changed. Consul's value.

@@ -35,6 +35,11 @@ pub(in crate::node) fn wan_name(node: &str, datacenter: &str) -> String {
     format!("{node}.{datacenter}")
 }
 
+/// The inverse of [`wan_name`]. A name without that suffix is returned as it is.
+pub(crate) fn node_of_wan_name<'a>(name: &'a str, datacenter: &str) -> &'a str {
+    name.strip_suffix(&wan_name("", datacenter)).unwrap_or(name)
+}
+
 impl RoutingTable {
     /// Builds the table from the members of the WAN pool.
     pub(in crate::node) fn of(members: &[Arc<Member>]) -> Self {
@@ -48,8 +53,7 @@ impl RoutingTable {
             if !known {
                 continue;
             }
-            let suffix = format!(".{datacenter}");
-            let name = member.name.strip_suffix(&suffix).unwrap_or(&member.name);
+            let name = node_of_wan_name(&member.name, datacenter);
             table
                 .entry(datacenter.to_owned())
                 .or_default()

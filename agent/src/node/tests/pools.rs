@@ -1,0 +1,16 @@
+//! Operations that concern the LAN and the WAN pool.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn force_leave_also_removes_a_server_from_the_wan_pool() {
+    let fixture = Fixture::new();
+    let fast = r#", "gossip_wan": {"probe_interval": "60ms"}"#;
+    let (a, b) = (fixture.start(1, fast).await, fixture.start(2, fast).await);
+    a.join(&fixture.address(2)).await.unwrap();
+    until("b is in the WAN pool", async || a.wan_members().len() == 2).await;
+    b.shutdown().await;
+    a.force_leave("n2", true).await.unwrap();
+    until("b is removed", async || a.wan_members().len() == 1).await;
+    a.shutdown().await;
+}
