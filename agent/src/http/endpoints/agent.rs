@@ -17,6 +17,7 @@ use crate::http::request::{Params, Request};
 use crate::http::response::{Body, Response, Value, empty};
 use crate::http::result_filter::ResultFilter;
 use crate::http::{Api, Server, Settings};
+use crate::node::node_of_wan_name;
 use agent_acl::Resource;
 use agent_gossip::{JoinError, Member};
 use agent_state::filter::schema;
@@ -121,20 +122,24 @@ fn xds_view(settings: &Settings) -> Option<serde_json::Value> {
 /// `GET /v1/agent/members`.
 pub(crate) fn members<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     let filter = ResultFilter::from_params(&request.params, &schema::MEMBER)?;
-    let members = match is_wan(&request.params) {
-        true => server.api().wan_members(),
-        false => server.api().members(),
+    let is_wan = is_wan(&request.params);
+    let members = if is_wan {
+        server.api().wan_members()
+    } else {
+        server.api().members()
     };
-    let seen =
-        |member: &&std::sync::Arc<Member>| server.can_read(Resource::Node, node_of(&member.name));
+    let seen = |member: &&Arc<Member>| server.can_read(Resource::Node, node_of(member, is_wan));
     let shown = members.iter().filter(seen);
     let members = filter.apply(shown.map(|member| MemberView::of(member)));
     Ok(server.json(&request.params, &members))
 }
 
 /// The node name of a member. Members of the WAN pool are named `NODE.DATACENTER`.
-fn node_of(member: &str) -> &str {
-    member.split('.').next().unwrap_or(member)
+fn node_of(member: &Member, is_wan: bool) -> &str {
+    match member.tags.get("dc") {
+        Some(datacenter) if is_wan => node_of_wan_name(&member.name, datacenter),
+        _ => &member.name,
+    }
 }
 
 /// `PUT /v1/agent/join/ADDRESS`: joins the gossip pool of that agent.
@@ -324,4 +329,24 @@ fn level(text: &str) -> Option<tracing::Level> {
 /// Whether the request concerns the WAN pool, which the servers of all datacenters form.
 fn is_wan(params: &Params) -> bool {
     params.is_set("wan")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use agent_gossip::{Status, Tags};
+
+    #[test]
+    fn rules_apply_to_the_whole_name_of_a_member_with_dots() {
+        let member = Member {
+            name: "db.prod.dc1".to_owned(),
+            id: Uuid::nil(),
+            addr: ([127, 0, 0, 1], 8301).into(),
+            generation: 1,
+            status: Status::Alive,
+            tags: Tags::from([("dc", "dc1")]),
+        };
+        assert_eq!(node_of(&member, false), "db.prod.dc1");
+        assert_eq!(node_of(&member, true), "db.prod");
+    }
 }
