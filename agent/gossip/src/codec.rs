@@ -37,6 +37,10 @@ pub(crate) const VERSION: u8 = 1;
 pub(crate) const DATAGRAM_MAX: usize = 1400;
 /// Length of a datagram's header.
 pub(crate) const DATAGRAM_OVERHEAD: usize = DATAGRAM_MAGIC.len() + 1;
+/// Largest payload of a datagram. Always leaves space for encryption, to which a running pool can be switched.
+pub(crate) const PAYLOAD_MAX: usize =
+    DATAGRAM_MAX - DATAGRAM_OVERHEAD - super::encryption::DATAGRAM_OVERHEAD;
+
 /// Length of a frame's header: magic, version, kind, payload length.
 pub(crate) const FRAME_HEAD: usize = FRAME_MAGIC.len() + 1 + 1 + 4;
 /// Largest payload of a frame in bytes: about sixty thousand members, for a release that cannot compare in pages.
@@ -493,8 +497,7 @@ pub(crate) fn append_to_ack(datagram: &mut Vec<u8>, item: &[u8]) {
         reader.message()
     };
     let is_ack = matches!(message(), Ok(Message::Ack(_)));
-    let max_len = DATAGRAM_MAX - DATAGRAM_OVERHEAD;
-    if is_ack && datagram.len() + 2 + item.len() <= max_len {
+    if is_ack && datagram.len() + 2 + item.len() <= PAYLOAD_MAX {
         datagram.put_u16(item.len() as u16);
         datagram.put_slice(item);
     }

@@ -262,6 +262,8 @@ impl Driver {
             Codec {
                 incarnation: Arc::clone(&incarnation),
                 metadata: metadata.clone(),
+                settings: Arc::clone(&settings),
+                sender: None,
             },
             metadata.clone(),
         );
@@ -486,11 +488,13 @@ impl Driver {
         }
     }
 
-    /// Whether a datagram comes from another cluster, or from a living member's id at another address.
+    /// Whether a datagram comes from a network that is not allowed, another cluster, or a living member's id at another address.
     fn is_refused(&self, data: &[u8]) -> bool {
         sender_of(data).is_ok_and(|sender| {
             let mut metadata = self.metadata.lock();
-            metadata.is_foreign(sender.id()) || metadata.hold_move(&Entry::of(sender)).is_some()
+            !self.settings.allows(sender.id().addr)
+                || metadata.is_foreign(sender.id())
+                || metadata.hold_move(&Entry::of(sender)).is_some()
         })
     }
 

@@ -7,6 +7,7 @@ use bytes::{Buf, BufMut};
 use foca::{Header, Member, Message};
 use tokio::time::Instant;
 
+use super::Settings;
 use super::codec::wire::{put_identity, put_member, put_message, put_whole, read_from};
 use super::codec::{DecodeError, Entry};
 use super::identity::Identity;
@@ -18,6 +19,9 @@ pub(crate) struct Codec {
     pub(crate) incarnation: Arc<AtomicU16>,
     /// Checks received updates before foca applies them.
     pub(crate) metadata: SharedMetadata,
+    pub(crate) settings: Arc<Settings>,
+    /// Sender of the datagram that is being decoded.
+    pub(crate) sender: Option<Identity>,
 }
 
 impl foca::Codec<Identity> for Codec {
@@ -57,6 +61,7 @@ impl foca::Codec<Identity> for Codec {
                 .probes
                 .answered(header.src.id, number, Instant::now());
         }
+        self.sender = Some(header.src.clone());
         Ok(header)
     }
 
@@ -72,9 +77,16 @@ impl foca::Codec<Identity> for Codec {
 
     fn decode_member(&mut self, buf: impl Buf) -> Result<Member<Identity>, DecodeError> {
         let member = read_from(buf, |reader| reader.member())?;
+        // foca cannot skip an update, so a refused one is replaced by one that changes nothing.
+        if !self.settings.allows(member.id().addr) {
+            return self
+                .sender
+                .clone()
+                .map(Member::alive)
+                .ok_or(DecodeError::Truncated);
+        }
         let (update, mut metadata) = (Entry::of(member), self.metadata.lock());
         Ok(match metadata.hold_move(&update) {
-            // foca needs an update, and this one changes nothing.
             Some(holder) => Member::alive(holder),
             None => metadata.downgrade_death(update.member),
         })

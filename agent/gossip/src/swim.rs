@@ -13,8 +13,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Settings;
-use super::codec::{DATAGRAM_MAX, DATAGRAM_OVERHEAD, Item, append_to_ack, encode_datagram};
-use super::encryption;
+use super::codec::{Item, PAYLOAD_MAX, append_to_ack, encode_datagram};
 use super::foca_codec::Codec;
 use super::identity::Identity;
 use super::metadata::SharedMetadata;
@@ -84,9 +83,7 @@ pub(crate) fn config(settings: &Settings, size: Size) -> Config {
         suspect_to_down_after: settings.probe_interval.mul_f64(suspicion),
         // The driver removes them.
         remove_down_after: None,
-        // Leaves space for encryption in any case: a pool that is being switched to encryption has both kinds of
-        // members.
-        max_packet_size: nonzero(DATAGRAM_MAX - DATAGRAM_OVERHEAD - encryption::DATAGRAM_OVERHEAD),
+        max_packet_size: nonzero(PAYLOAD_MAX),
         notify_down_members: true,
         periodic_announce: every(ANNOUNCE_INTERVAL, 1),
         periodic_announce_to_down_members: every(ANNOUNCE_DOWN_INTERVAL, 1),

@@ -147,7 +147,15 @@ fn messages() -> impl Strategy<Value = Message<Identity>> {
 }
 
 fn codec() -> Codec {
+    let bind = ([127, 0, 0, 1], 1).into();
     Codec {
+        settings: Arc::new(crate::Settings::lan(
+            "a".to_owned(),
+            Uuid::nil(),
+            bind,
+            "snapshot".into(),
+        )),
+        sender: None,
         incarnation: Arc::new(AtomicU16::new(0)),
         metadata: SharedMetadata::new(super::super::metadata::MemberMetadata::new(Uuid::nil())),
     }
@@ -389,5 +397,28 @@ proptest! {
             prop_assert!(new.encode().starts_with(&old.encode()));
             prop_assert_eq!(Exchange::decode(&new.encode()), Ok(new));
         }
+    }
+}
+
+#[test]
+fn an_update_about_a_member_outside_of_the_allowed_networks_is_dropped() {
+    let at = |network: u8| {
+        Identity::new(
+            Uuid::from_u128(network.into()),
+            "b",
+            ([127, network, 0, 1], 1).into(),
+            1,
+        )
+    };
+    let mut codec = codec();
+    Arc::make_mut(&mut codec.settings).allowed_cidrs = vec!["127.0.0.0/14".parse().unwrap()];
+    codec.sender = Some(at(1));
+    for (sent, applied) in [(2, 2), (9, 1)] {
+        let mut bytes = Vec::new();
+        wire::put_member(&mut bytes, &Member::alive(at(sent)));
+        assert_eq!(
+            codec.decode_member(&bytes[..]),
+            Ok(Member::alive(at(applied)))
+        );
     }
 }
