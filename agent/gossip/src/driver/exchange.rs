@@ -319,6 +319,10 @@ impl Driver {
 
     /// Merges the state of another member, as far as it is newer.
     pub(super) fn merge(&mut self, kind: FrameKind, theirs: &Exchange) {
+        // A node that has met nobody since its start is a new member, whichever side has made the contact.
+        if self.swim.iter_membership_state().next().is_none() {
+            self.metadata.lock().user.ignore_before(theirs.event_clock);
+        }
         self.adopt_cluster_of(theirs);
         let entries = theirs.entries.iter();
         let entries = entries.filter(|entry| self.settings.allows(entry.member.id().addr));
@@ -478,13 +482,7 @@ impl Driver {
             }
             Ok(answer) => {
                 match self.admit(FrameKind::Sync, &answer) {
-                    Ok(true) => {
-                        // A node that has met nobody since its start is a new member, as after a join.
-                        if self.swim.iter_membership_state().next().is_none() {
-                            self.metadata.lock().user.ignore_before(answer.event_clock);
-                        }
-                        self.merge(FrameKind::Sync, &answer);
-                    }
+                    Ok(true) => self.merge(FrameKind::Sync, &answer),
                     Ok(false) => {}
                     Err(refusal) => {
                         let reason = refusal.into_reason();

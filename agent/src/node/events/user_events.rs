@@ -23,7 +23,7 @@ impl Node {
     /// Fires a user event in this handle's datacenter.
     ///
     /// # Errors
-    /// If the token may not fire it, or the other datacenter is not reachable.
+    /// If the token may not fire it, this client has not joined, or the other datacenter is not reachable.
     pub async fn fire(&self, event: UserEvent) -> Result<(), Error> {
         self.check_rate_limit(|| Operation::FIRE)?;
         match &self.remote_datacenter {
@@ -31,6 +31,10 @@ impl Node {
                 let holder = self.holder().await?;
                 if holder.is_some_and(|h| !h.may(Resource::Event, &event.name, Access::Write)) {
                     return Err(Error::Denied("Permission denied".to_owned()));
+                }
+                // Its Lamport clock is behind, so the pool would discard the event after the join.
+                if !self.is_server() && self.inner.gossip.member_list().len() == 1 {
+                    return Err(Error::NoServers);
                 }
                 self.inner.gossip.fire(event).await;
             }

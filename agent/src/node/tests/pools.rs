@@ -14,3 +14,12 @@ async fn force_leave_also_removes_a_server_from_the_wan_pool() {
     until("b is removed", async || a.wan_members().len() == 1).await;
     a.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_that_has_not_joined_refuses_an_event() {
+    let fixture = Fixture::new();
+    let client = fixture.start(9, "").await;
+    let fired = client.fire(agent_gossip::UserEvent::default()).await;
+    assert_eq!(fired, Err(Error::NoServers));
+    client.shutdown().await;
+}
