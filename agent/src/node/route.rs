@@ -369,7 +369,7 @@ impl Node {
     /// Asks the servers that are alive, in random order, until one answers.
     async fn ask_any(&self, request: &Request, deadline: Instant) -> Response {
         let servers = match request {
-            Request::Datacenters => self.wan_servers(),
+            Request::Datacenters | Request::Keyring { .. } => self.wan_servers(),
             _ => self.alive_servers(),
         };
         self.ask_any_with(servers, || Cow::Borrowed(request), deadline)

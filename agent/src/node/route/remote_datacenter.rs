@@ -181,7 +181,12 @@ impl Node {
 
     /// Sends a request to any server of this datacenter, for clients.
     pub(in crate::node) async fn ask_servers(&self, request: &Request) -> Result<Answer, Error> {
-        let deadline = Instant::now() + CALL_TIMEOUT;
+        let timeout = match request {
+            // The server waits for silent members, so that it can name them.
+            Request::Keyring { .. } => PROPOSE_TIMEOUT,
+            _ => CALL_TIMEOUT,
+        };
+        let deadline = Instant::now() + timeout;
         self.retry_while_leaderless(deadline, || self.ask_any(request, deadline))
             .await
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
+use crate::node::datacenters::wan::WAN_JOIN_PORT;
 use crate::node::limits::Operation;
 use crate::node::{Error, Node};
 use crate::rpc::{Answer, PoolKeys, Request};
@@ -102,7 +103,12 @@ impl Node {
                     .await?,
             );
         }
-        let Some(server) = &self.inner.server else {
+        let has_wan = |member: &Arc<Member>| {
+            member.status == Status::Alive && member.tags.contains_key(WAN_JOIN_PORT)
+        };
+        let reaches_all_pools =
+            own_only || self.inner.wan.is_some() || !self.servers().iter().any(has_wan);
+        let Some(server) = self.inner.server.as_ref().filter(|_| reaches_all_pools) else {
             return keys_of(self.ask_servers(&request).await?);
         };
         server.check_request(&self.caller, &request)?;

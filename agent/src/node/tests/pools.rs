@@ -23,3 +23,17 @@ async fn a_client_that_has_not_joined_refuses_an_event() {
     assert_eq!(fired, Err(Error::NoServers));
     client.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_keyring_includes_the_wan_pool_at_a_server_without_one() {
+    let fixture = Fixture::new();
+    let a = fixture.start(1, "").await;
+    let b = fixture.start(2, r#", "ports": {"serf_wan": -1}"#).await;
+    b.join(&fixture.address(1)).await.unwrap();
+    let pools = b
+        .keyring(agent_gossip::KeyringOp::List, false)
+        .await
+        .unwrap();
+    assert!(pools.iter().any(|pool| pool.wan));
+    tokio::join!(a.shutdown(), b.shutdown());
+}
