@@ -6,7 +6,7 @@ use hyper::StatusCode;
 use tokio::time::{Instant, sleep};
 
 use super::transport::{Answer, NoAnswer, Stage};
-use agent_env::{OsRandom, Random};
+use agent_env::{OsRandom, Random, doubled, with_jitter};
 
 /// Pause after the first attempt. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
@@ -125,11 +125,8 @@ impl Retries {
     /// Pause after that many attempts, of which the first started `elapsed` ago. `None` when the time is over. Half of
     /// the pause is random, so that clients that were refused together do not return together.
     fn pause(&self, attempts: u32, elapsed: Duration, random: &dyn Random) -> Option<Duration> {
-        let doubled = 2_u32.saturating_pow(attempts.saturating_sub(1));
-        let longest = self.first_pause.saturating_mul(doubled).min(PAUSE_MAX);
-        let half = longest / 2;
-        let more = random.below(u64::try_from(half.as_micros()).unwrap_or(u64::MAX));
-        let pause = half + Duration::from_micros(more);
+        let longest = doubled(self.first_pause, PAUSE_MAX, attempts.saturating_sub(1));
+        let pause = with_jitter(longest / 2, random);
         (elapsed + pause <= self.time_max).then_some(pause)
     }
 }

@@ -25,7 +25,7 @@ impl Backoff {
     /// The pause after another failure, with jitter.
     pub fn next_pause(&mut self, random: &dyn Random) -> Duration {
         let pause = with_jitter(self.next, random);
-        self.next = self.next.saturating_mul(2).min(self.longest);
+        self.next = doubled(self.next, self.longest, 1);
         pause
     }
 
@@ -38,8 +38,14 @@ impl Backoff {
 /// Adds a random time of up to the same length, because many nodes may have failed at the same moment and would
 /// otherwise all try again at the same moment.
 pub fn with_jitter(pause: Duration, random: &dyn Random) -> Duration {
-    let micros = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
-    pause.saturating_add(Duration::from_micros(random.below(micros)))
+    pause.saturating_add(random.time_below(pause))
+}
+
+/// The pause of a [`Backoff`] after it has doubled so many times, without jitter. For callers that count their attempts.
+pub fn doubled(first: Duration, longest: Duration, times: u32) -> Duration {
+    first
+        .saturating_mul(2_u32.saturating_pow(times))
+        .min(longest)
 }
 
 #[cfg(test)]
@@ -58,6 +64,13 @@ mod tests {
         }
         backoff.reset();
         assert!(backoff.next_pause(&random) < ms(200));
+    }
+
+    #[test]
+    fn doubling_does_not_overflow() {
+        let seconds =
+            |times| doubled(Duration::from_secs(1), Duration::from_secs(9), times).as_secs();
+        assert_eq!([0, 3, u32::MAX].map(seconds), [1, 8, 9]);
     }
 
     #[test]

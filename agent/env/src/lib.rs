@@ -23,7 +23,7 @@ pub mod text_file;
 mod threads;
 mod unfinished_file;
 
-pub use backoff::{Backoff, with_jitter};
+pub use backoff::{Backoff, doubled, with_jitter};
 pub use clock::{Clock, SystemClock};
 pub use descriptors::{DescriptorPermit, DescriptorUse, Descriptors, raise_descriptor_limit};
 pub use disk::{

@@ -705,12 +705,6 @@ impl Driver {
         EPOCH + self.started.elapsed()
     }
 
-    /// A random time below `max`, in whole milliseconds.
-    fn random_time(&self, max: Duration) -> Duration {
-        let millis = u64::try_from(max.as_millis()).unwrap_or(u64::MAX);
-        Duration::from_millis(self.env.random.below(millis))
-    }
-
     /// A random index below `length`; `None` if it is zero.
     fn random_index(&self, length: usize) -> Option<usize> {
         (length > 0).then(|| self.env.random.below(length as u64) as usize)

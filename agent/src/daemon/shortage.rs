@@ -5,7 +5,7 @@ use std::error::Error;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
-use agent_env::Shortage;
+use agent_env::{Shortage, doubled};
 
 /// First and longest pause between attempts. An attempt may load the whole state.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -51,7 +51,7 @@ pub(super) async fn retry_async<T, E: Error + 'static>(
 
 #[derive(Default)]
 struct Attempts {
-    pause: Duration,
+    failures: u32,
     reported: Option<(Shortage, Instant)>,
 }
 
@@ -70,7 +70,7 @@ impl Attempts {
             let remedy = shortage.remedy();
             report(format!("waiting to start, {shortage}: {error}; {remedy}"));
         }
-        self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        Some(self.pause)
+        self.failures += 1;
+        Some(doubled(PAUSE_MIN, PAUSE_MAX, self.failures - 1))
     }
 }

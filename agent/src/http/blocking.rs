@@ -327,8 +327,7 @@ pub(super) fn wait(
         return Ok((0, Duration::ZERO));
     }
     // Jitter: queries that started together should not time out together.
-    let bound = u64::try_from(wait.as_micros() / JITTER_FRACTION).unwrap_or(u64::MAX);
-    Ok((min_index, wait + Duration::from_micros(random.below(bound))))
+    Ok((min_index, wait + random.time_below(wait / JITTER_FRACTION)))
 }
 
 /// The longest time of a blocking query, without jitter.
@@ -344,7 +343,7 @@ pub(super) fn requested_wait(settings: &Settings, params: &Params) -> Result<Dur
 }
 
 /// A blocking query may exceed its time limit by up to one part in this many. Consul's value.
-const JITTER_FRACTION: u128 = 16;
+const JITTER_FRACTION: u32 = 16;
 
 /// Whether Consul's agents cache this read for `?cached`.
 fn is_cached(query: &Query) -> bool {

@@ -238,8 +238,7 @@ impl Backoff {
 fn pause(count: u32) -> Duration {
     match count.checked_sub(FREE_CHANGES + 1) {
         None => Duration::ZERO,
-        // Higher exponents are beyond the longest pause anyway.
-        Some(doublings) => (FIRST_PAUSE * (1 << doublings.min(16))).min(LONGEST_PAUSE),
+        Some(doublings) => agent_env::doubled(FIRST_PAUSE, LONGEST_PAUSE, doublings),
     }
 }
 

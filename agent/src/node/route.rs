@@ -332,8 +332,7 @@ impl Node {
             self.alive_count() as u32
         };
         let interval = LEADER_POLL_INTERVAL.max(LEADER_POLL_PER_AGENT * clients);
-        let jitter =
-            Duration::from_millis(self.inner.env.random.below(interval.as_millis() as u64));
+        let jitter = self.inner.env.random.time_below(interval);
         let pause =
             tokio::time::sleep_until((Instant::now() + interval / 2 + jitter).min(deadline));
         match &self.inner.server {

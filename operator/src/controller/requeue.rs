@@ -30,9 +30,7 @@ pub(super) fn jitter(delay: Duration) -> Duration {
 }
 
 fn grow((first, most): (Duration, Duration), times: u32) -> Duration {
-    first
-        .saturating_mul(2_u32.saturating_pow(times.min(20)))
-        .min(most)
+    agent_env::doubled(first, most, times)
 }
 
 /// Delay after the nth consecutive error, counted from 0.

@@ -56,7 +56,7 @@ impl Driver {
     pub(super) fn compare_soon(&mut self) {
         if self.comparisons.due.is_none() {
             let shortest = self.settings.push_pull_interval / 6;
-            self.compare_after(shortest + self.random_time(shortest));
+            self.compare_after(agent_env::with_jitter(shortest, &*self.env.random));
         }
     }
 

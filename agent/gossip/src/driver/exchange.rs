@@ -21,6 +21,7 @@ use super::super::settings::ALL_DATACENTERS;
 use super::super::swim::Due;
 use super::super::{JoinError, sync};
 use super::{Command, Driver, ExchangePurpose, Phase, log_failure};
+use agent_env::with_jitter;
 
 /// Most new items of one exchange that are broadcast in datagrams. If there are more, as after a merge of two pools,
 /// none is broadcast, and they spread by exchanges.
@@ -48,11 +49,9 @@ impl Refusal {
 impl Driver {
     pub(super) fn set_periodic_timers(&mut self) {
         // Random, so that members that started together do not all exchange at the same time.
-        let half = self.settings.push_pull_interval / 2;
-        let first_sync = half + self.random_time(half);
+        let first_sync = with_jitter(self.settings.push_pull_interval / 2, &*self.env.random);
         self.set_timer(first_sync, Due::PushPull);
-        let reconnect = self.reconnect_interval();
-        let first_reconnect = reconnect / 2 + self.random_time(reconnect / 2);
+        let first_reconnect = with_jitter(self.reconnect_interval() / 2, &*self.env.random);
         self.set_timer(first_reconnect, Due::Reconnect);
         self.set_timer(self.reap_interval(), Due::Reap);
     }

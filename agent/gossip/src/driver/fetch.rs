@@ -33,7 +33,7 @@ impl Driver {
         }
         self.fetching.insert(id);
         let interval = self.settings.gossip_interval * if is_large { LARGE_DELAY_MULT } else { 1 };
-        let after = interval / 4 + self.random_time(interval / 2);
+        let after = interval / 4 + self.env.random.time_below(interval / 2);
         self.set_timer(after, Due::Fetch { id, attempt: 0 });
     }
 
@@ -86,7 +86,6 @@ impl Driver {
 
     /// Time until the next attempt to fetch a record.
     fn fetch_pause(&self, attempt: u32) -> Duration {
-        let base = self.settings.gossip_interval;
-        (base.saturating_mul(1 << attempt.min(10))).min(FETCH_PAUSE_MAX)
+        agent_env::doubled(self.settings.gossip_interval, FETCH_PAUSE_MAX, attempt)
     }
 }

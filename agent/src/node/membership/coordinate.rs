@@ -65,7 +65,7 @@ pub(in crate::node) async fn send_coordinate(node: Node) {
     let random = &*node.inner.env.random;
     tokio::time::sleep(with_jitter(Duration::from_secs(1), random)).await;
     let spread = interval(node.alive_count()) - INTERVAL_MIN;
-    let mut pause = Duration::from_millis(random.below(spread.as_millis() as u64));
+    let mut pause = random.time_below(spread);
     loop {
         tokio::time::sleep(with_jitter(pause, random)).await;
         let (coordinate, now) = (node.coordinate(), Instant::now());

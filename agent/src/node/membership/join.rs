@@ -10,7 +10,7 @@ use super::join_again::{join_again, join_wan_again};
 use crate::config::Bootstrap;
 use crate::discovery;
 use crate::node::Node;
-use agent_env::Random;
+use agent_env::with_jitter;
 use agent_gossip::{Gossip, Status};
 
 /// A gossip pool.
@@ -239,7 +239,7 @@ impl Node {
         if self.inner.config.server {
             return interval;
         }
-        with_jitter(interval, &*self.inner.env.random)
+        with_jitter(interval / 2, &*self.inner.env.random)
     }
 
     /// Whether other members of the pool are alive.
@@ -249,28 +249,8 @@ impl Node {
     }
 }
 
-/// A random time in the second half of `interval`.
-fn with_jitter(interval: Duration, random: &dyn Random) -> Duration {
-    interval - random.time_below(interval / 2)
-}
-
 fn log_rejoined(nodes: usize) {
     if nodes > 0 {
         tracing::info!(target: "serf", "re-joined to previously known nodes: number_of_nodes={nodes}");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use agent_env::SeededRandom;
-
-    use super::*;
-
-    #[test]
-    fn clients_that_failed_together_retry_at_different_times_within_the_interval() {
-        let random = SeededRandom::new(1);
-        let pause = |_| with_jitter(Duration::from_secs(30), &random).as_secs();
-        let seconds: std::collections::BTreeSet<u64> = (0..1000).map(pause).collect();
-        assert_eq!(seconds, (15..30).collect());
     }
 }

@@ -463,9 +463,13 @@ impl TlsChanges {
                 break;
             }
         }
-        let millis = REPLACEMENT_DELAY_MAX.as_millis() as u64;
-        let delay = calls.node.inner.env.random.below(millis);
-        tokio::time::sleep(Duration::from_millis(delay)).await;
+        let delay = calls
+            .node
+            .inner
+            .env
+            .random
+            .time_below(REPLACEMENT_DELAY_MAX);
+        tokio::time::sleep(delay).await;
     }
 }
 
