@@ -11,7 +11,8 @@
 //! - Entries that a leader counts as committed are on the disks of a quorum.
 //!
 //! The rules hold within one history. Where a test cannot avoid a fork, each side has its own [`RaftRules`], and
-//! [`RaftRules::check_apart`] checks that no entry passes from one to the other.
+//! [`RaftRules::check_apart`] checks that no entry passes from one to the other. If the sides are not known
+//! beforehand, [`RaftRules::allow_fork`] replaces the comparisons of servers by the rules of `sides`.
 //!
 //! Each observation contains only the changes since the last one, because unchanged state cannot break a rule later.
 
@@ -19,6 +20,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use agent_raft::{EntryDigest, LogChanges, Observation, Position, RaftId};
 use uuid::Uuid;
+
+mod sides;
 
 /// The observed state of all servers.
 #[derive(Default)]
@@ -28,6 +31,7 @@ pub struct RaftRules {
     clusters: BTreeMap<Uuid, Cluster>,
     /// Commits that leaders claim, checked by [`RaftRules::check_quorums`] after all servers were observed.
     claims: Vec<CommitClaim>,
+    may_fork: bool,
 }
 
 /// Where an observation comes from.
@@ -49,6 +53,7 @@ struct Server {
     log: Log,
     committed: u64,
     applied: u64,
+    last_applied: Option<Position>,
     /// The last term in which it was the leader.
     led: Option<u64>,
     voters: Vec<BTreeSet<RaftId>>,
@@ -73,6 +78,7 @@ struct Cluster {
     committed: BTreeMap<u64, EntryDigest>,
     /// The highest index that was found on the disks of a quorum.
     on_quorum: u64,
+    tree: sides::Tree,
 }
 
 /// A leader counts this entry as committed, under one of these configurations.
@@ -90,6 +96,11 @@ impl RaftRules {
     /// Ids of all clusters that a server has belonged to.
     pub fn clusters(&self) -> impl Iterator<Item = &Uuid> {
         self.clusters.keys()
+    }
+
+    /// Allows several histories from now on. Each is still checked, and they must not mix.
+    pub fn allow_fork(&mut self) {
+        self.may_fork = true;
     }
 
     /// Adds an observation of a server.
@@ -117,16 +128,39 @@ impl RaftRules {
         if restarted {
             server.process = process;
             (server.committed, server.applied, server.led) = (0, 0, None);
+            server.last_applied = None;
         }
         if let Some(changes) = &observation.log {
             server.log.apply(changes, restarted)?;
-            cluster.match_logs(&server.log, changes)?;
+            let misplaced = cluster.tree.add(&server.log, &changes.entries);
+            if !self.may_fork {
+                cluster.match_logs(&server.log, changes)?;
+            } else if let Some(entry) = misplaced.filter(|_| !observation.state.leads) {
+                // Leaders of two sides may begin their terms with equal entries.
+                return Err(format!(
+                    "two histories mix: {entry:?} follows another entry than on its leader"
+                ));
+            }
         }
-        server.check_commits(cluster, observation)?;
-        if observation.state.leads {
-            server.check_new_leader(cluster, observation)?;
-            self.claims
-                .extend(server.commit_claim(cluster, id, observation));
+        server.check_indexes(observation)?;
+        let state = &observation.state;
+        let on_quorum = if self.may_fork {
+            server.applied = state.applied;
+            std::mem::replace(&mut server.committed, state.committed)
+        } else {
+            server.check_commits(cluster, observation)?;
+            if state.leads {
+                server.check_new_leader(cluster, observation)?;
+            }
+            cluster.on_quorum
+        };
+        if let Some(applied) = server.log.position(state.applied).filter(|at| at.index > 0)
+            && let Some(earlier) = server.last_applied.replace(applied)
+        {
+            cluster.tree.check_branch(earlier, applied)?;
+        }
+        if state.leads && state.replicated > on_quorum {
+            self.claims.extend(server.commit_claim(id, observation));
         }
         server.voters.clone_from(&observation.state.voters);
         Ok(())
@@ -204,12 +238,8 @@ impl RaftRules {
 }
 
 impl Server {
-    /// Checks that commit and applied index do not decrease and that committed entries do not change.
-    fn check_commits(
-        &mut self,
-        cluster: &mut Cluster,
-        observation: &Observation,
-    ) -> Result<(), Violation> {
+    /// Checks that commit and applied index do not decrease.
+    fn check_indexes(&self, observation: &Observation) -> Result<(), Violation> {
         let (committed, applied) = (observation.state.committed, observation.state.applied);
         if committed < self.committed || applied < self.applied {
             return Err(format!(
@@ -223,6 +253,16 @@ impl Server {
                 observation.id
             ));
         }
+        Ok(())
+    }
+
+    /// Checks that committed entries do not change.
+    fn check_commits(
+        &mut self,
+        cluster: &mut Cluster,
+        observation: &Observation,
+    ) -> Result<(), Violation> {
+        let (committed, applied) = (observation.state.committed, observation.state.applied);
         // A snapshot replaces entries, so it is compared by its last one.
         if let Some(purged) = self.log.purged
             && let Some(first) = cluster.committed.get(&purged.index)
@@ -303,18 +343,8 @@ impl Server {
         }
     }
 
-    /// The entry that it counts as committed, unless that was found on a quorum before.
-    fn commit_claim(
-        &self,
-        cluster: &Cluster,
-        id: Uuid,
-        observation: &Observation,
-    ) -> Option<CommitClaim> {
-        let index = observation.state.replicated;
-        if index <= cluster.on_quorum {
-            return None;
-        }
-        let purged = self.log.purged.filter(|purged| purged.index == index);
+    /// The entry that it counts as committed.
+    fn commit_claim(&self, id: Uuid, observation: &Observation) -> Option<CommitClaim> {
         // It may have changed its configuration after it counted the votes.
         let (now, before) = (&observation.state.voters, &self.voters);
         let mut configs = vec![now.clone(), before.clone()];
@@ -327,7 +357,7 @@ impl Server {
         Some(CommitClaim {
             cluster: id,
             leader: observation.id,
-            entry: purged.or_else(|| Some(self.log.entry(index)?.position))?,
+            entry: self.log.position(observation.state.replicated)?,
             configs,
         })
     }
@@ -368,6 +398,12 @@ impl Log {
         self.entries.get(at).copied()
     }
 
+    /// The entry at `index`, which may be the last purged one.
+    fn position(&self, index: u64) -> Option<Position> {
+        let purged = self.purged.filter(|purged| purged.index == index);
+        purged.or_else(|| Some(self.entry(index)?.position))
+    }
+
     /// Whether it contains this entry, or contained it before it was purged.
     fn has(&self, entry: Position) -> bool {
         match self.purged {
@@ -390,10 +426,7 @@ impl Cluster {
     fn match_logs(&mut self, log: &Log, changes: &LogChanges) -> Result<(), Violation> {
         for entry in &changes.entries {
             let at = entry.position;
-            let before = at.index.checked_sub(1).and_then(|before| {
-                let purged = log.purged.filter(|purged| purged.index == before);
-                purged.or_else(|| Some(log.entry(before)?.position))
-            });
+            let before = at.index.checked_sub(1).and_then(|at| log.position(at));
             let before = before.map(|before| before.term);
             let known = self.entries.entry(at).or_insert((entry.digest, before));
             if known.0 != entry.digest {

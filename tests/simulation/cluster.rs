@@ -55,8 +55,6 @@ pub(crate) struct Cluster {
     allowed_alarms: Vec<&'static str>,
     /// Number of clusters that may form in this run.
     allowed_clusters: usize,
-    /// Whether Raft's rules are checked.
-    has_one_history: bool,
 }
 
 pub(crate) fn ip(number: u8) -> IpAddr {
@@ -85,7 +83,6 @@ impl Cluster {
             disks: u8::MAX.into(),
             allowed_alarms: Vec::new(),
             allowed_clusters: 1,
-            has_one_history: true,
         }
     }
 
@@ -94,9 +91,11 @@ impl Cluster {
         self.allowed_clusters = number;
     }
 
-    /// Stops checking Raft's rules, after a fork that no agent can prevent and that has no clear sides.
+    /// Allows a fork that no agent can prevent, and whose sides are not known beforehand.
     pub(crate) fn allow_fork(&mut self) {
-        self.has_one_history = false;
+        for timeline in &mut self.timelines {
+            timeline.rules.allow_fork();
+        }
     }
 
     /// Sets the simulated time of a step. Longer steps make a run cheaper, and add to the latency of the network.
@@ -378,9 +377,6 @@ impl Cluster {
             };
             let before = host.raft.take();
             host.raft.replace(Some(RaftView::of(&observation, before)));
-            if !self.has_one_history {
-                continue;
-            }
             changed = true;
             let source = Source {
                 disk: host.disk_number.get(),

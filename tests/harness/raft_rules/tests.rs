@@ -315,3 +315,33 @@ fn an_entry_must_not_pass_to_another_history() {
     let violation = check(&fork, server(1).gets(&[entry(2, 2)])).unwrap_err();
     assert!(violation.contains("two histories mix"), "{violation}");
 }
+
+#[test]
+fn each_side_of_an_allowed_fork_is_checked() {
+    let (first, second) = (
+        [entry(1, 1), entry(1, 2)],
+        [entry(1, 1), entry(2, 2), entry(2, 3)],
+    );
+    let forked = || {
+        let mut rules = rules_after([server(1).has(&first, 2).commits(2, 2)]);
+        rules.allow_fork();
+        let other = server(2).leads(2).has(&second, 3).commits(2, 2);
+        rules.observe(on_first_disk(1), &other.0).unwrap();
+        rules
+    };
+    for (observation, why) in [
+        (
+            server(1).gets(&second[2..]).commits(2, 2),
+            "follows another entry",
+        ),
+        (server(1).has(&second, 3).commits(2, 2), "is applied after"),
+        (server(1).purged(2, 3).commits(3, 3), "is applied after"),
+        (server(1).commits(1, 1), "went back"),
+        (
+            server(2).leads(2).commits(3, 2).counts(3),
+            "not on the disks of a quorum",
+        ),
+    ] {
+        assert_violation(forked(), 1, observation, why);
+    }
+}

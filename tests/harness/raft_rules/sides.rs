@@ -1,0 +1,56 @@
+//! The rules for each side of a fork, when nobody can say beforehand which server ends up on which side.
+//!
+//! The entries of all logs form a tree, and a side is a branch of it. A follower stores an entry only after the one that
+//! precedes it on its leader, and a process applies entries and snapshots of one branch only.
+
+use std::collections::{BTreeSet, HashMap};
+
+use agent_raft::{EntryDigest, Position};
+
+use super::{Log, Violation};
+
+/// For each position: the digest of each entry that was seen there, with the entry before it.
+#[derive(Default)]
+pub(super) struct Tree(HashMap<Position, Vec<(u64, EntryDigest)>>);
+
+impl Tree {
+    /// Adds new entries of a log. Returns the first that other logs have after another entry.
+    pub(super) fn add(&mut self, log: &Log, entries: &[EntryDigest]) -> Option<Position> {
+        let mut misplaced = None;
+        for entry in entries {
+            let before = entry.position.index.checked_sub(1);
+            let Some(parent) = before.and_then(|index| log.entry(index)) else {
+                continue;
+            };
+            let known = self.0.entry(entry.position).or_default();
+            if !known.contains(&(entry.digest, parent)) {
+                if known.iter().any(|(digest, _)| *digest == entry.digest) {
+                    misplaced.get_or_insert(entry.position);
+                }
+                known.push((entry.digest, parent));
+            }
+        }
+        misplaced
+    }
+
+    /// Checks that a process which had applied `earlier` can have applied `later`.
+    pub(super) fn check_branch(&self, earlier: Position, later: Position) -> Result<(), Violation> {
+        let mut ancestors = BTreeSet::from([later]);
+        for _ in earlier.index..later.index {
+            let known: Option<Vec<_>> = ancestors.iter().map(|at| self.0.get(at)).collect();
+            // An entry that was only ever seen right after a snapshot.
+            let Some(known) = known else { return Ok(()) };
+            ancestors = known
+                .into_iter()
+                .flatten()
+                .map(|(_, parent)| parent.position)
+                .collect();
+        }
+        if ancestors.contains(&earlier) {
+            return Ok(());
+        }
+        Err(format!(
+            "two histories mix: {later:?} is applied after {earlier:?}"
+        ))
+    }
+}
