@@ -47,8 +47,10 @@ mod tests {
     use agent_types::formats::{first_unknown, release_0_1_0};
 
     #[test]
-    fn data_and_servers_of_release_0_1_0_are_understood() {
-        assert_eq!(first_unknown(&understood(), &release_0_1_0()), None);
+    fn data_of_release_0_1_0_is_understood() {
+        let mut stored = release_0_1_0();
+        stored.remove("rpc");
+        assert_eq!(first_unknown(&understood(), &stored), None);
     }
 
     #[test]

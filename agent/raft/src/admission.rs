@@ -197,10 +197,10 @@ impl Gate {
     }
 
     /// Whether a leader's request may reach Raft: it replaces no committed entry, and no later leader is known. Records
-    /// who leads its term. `leader` is `None` for a server of an earlier release.
+    /// who leads its term.
     pub(super) fn admits_append(
         &self,
-        leader: Option<Incarnation>,
+        leader: Incarnation,
         request: &AppendEntriesRequest<TypeConfig>,
         own_term: u64,
     ) -> bool {
@@ -218,14 +218,14 @@ impl Gate {
             let terms = (request.entries).chunk_by(|a, b| a.log_id.leader_id == b.log_id.leader_id);
             let entries = terms.flat_map(|of| [of[0].log_id, of[of.len() - 1].log_id]);
             let mut ids = request.prev_log_id.into_iter().chain(entries);
-            checked = match epochs.leader_of(term).zip(leader) {
-                Some((known, leader)) if known != leader => Err(Fork::Leaders(term)),
+            checked = match epochs.leader_of(term) {
+                Some(known) if known != leader => Err(Fork::Leaders(term)),
                 _ => ids.try_for_each(|id| epochs.check_entry(id.into())),
             };
             if checked.is_ok() {
                 knowledge.had_leader = Some(Instant::now());
             }
-            checked.is_ok() && leader.is_some_and(|leader| epochs.record_leader(term, leader))
+            checked.is_ok() && epochs.record_leader(term, leader)
         });
         if let Err(fork) = checked {
             knowledge.record(request.vote.leader_id.voted_for, false, fork);

@@ -26,7 +26,6 @@ use super::log::DiskSpace;
 use super::network::Shared as Network;
 use super::roll_call::{Presence, RollCall};
 use super::{RaftId, TypeConfig};
-use crate::transport::IDENTIFIED_SINCE;
 
 /// Time between two greetings of a server.
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -51,14 +50,6 @@ pub(super) struct Greeting {
     lost_quorum: bool,
     /// Whether it accepts no entries, because its disk is full.
     lacks_space: bool,
-}
-
-/// Why a process's messages are refused.
-pub(super) enum Distrust {
-    /// It may use the connection again.
-    Refused(String),
-    /// It must connect again, with a version that identifies it.
-    Unidentified(String),
 }
 
 /// Outcome of the last greeting of a server.
@@ -211,38 +202,28 @@ impl Greeter {
     pub(super) async fn verify(
         &self,
         id: RaftId,
-        hello: Option<&Hello>,
-    ) -> Result<CancellationToken, Distrust> {
+        hello: &Hello,
+    ) -> Result<CancellationToken, String> {
         let gate = &self.network.gate;
         if self.is_left_out(id) {
             let why = "this server is being recovered without the sender";
-            return Err(Distrust::Refused(why.to_owned()));
+            return Err(why.to_owned());
         }
-        let address = self.address(id);
-        let Some(hello) = hello else {
-            let versions = &self.network.versions;
-            return match address.filter(|at| versions.both_speak(*at, IDENTIFIED_SINCE)) {
-                Some(address) => Err(Distrust::Unidentified(format!(
-                    "raft server {id} at {address} runs a later release than the sender"
-                ))),
-                None => Ok(CancellationToken::new()),
-            };
-        };
         // Without an address, no other holder is known: this server is new, or far behind.
         let mut replaced = CancellationToken::new();
-        if let Some(address) = address {
+        if let Some(address) = self.address(id) {
             if gate.holds(id, address, hello.incarnation).is_none() {
                 self.greet(id, address).await;
             }
             replaced = gate.holds(id, address, hello.incarnation).ok_or_else(|| {
                 self.learn_from_moved(id, hello);
-                Distrust::Refused(format!(
+                format!(
                     "raft server {id} is known at {address}, and the sender does not answer there"
-                ))
+                )
             })?;
         }
         let learnt = gate.learn(id, &hello.epochs);
-        learnt.map_err(|fork| Distrust::Refused(format!("the histories differ: {fork}")))?;
+        learnt.map_err(|fork| format!("the histories differ: {fork}"))?;
         Ok(replaced)
     }
 
@@ -271,7 +252,7 @@ impl Greeter {
 
     /// Compares the history with that of a second process that has the Raft id `id`.
     pub(super) async fn greet_copy(&self, id: RaftId, address: SocketAddr) {
-        if let Ok(Some(greeting)) = self.network.greet(id, address).await {
+        if let Ok(greeting) = self.network.greet(id, address).await {
             self.network.gate.compare_copy(id, &greeting.hello.epochs);
         }
     }
@@ -329,12 +310,12 @@ impl Greeter {
             presence,
             ..Contact::default()
         };
-        if let Ok(Some(Greeting {
+        if let Ok(Greeting {
             hello,
             cannot_reach_you,
             lost_quorum,
             lacks_space,
-        })) = answer
+        }) = answer
         {
             let gate = &self.network.gate;
             let is_new = gate.holds(id, address, hello.incarnation).is_none();

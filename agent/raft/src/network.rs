@@ -44,8 +44,7 @@ use super::wire::{
 };
 use super::{PeerNode, RaftId, TypeConfig, buffer};
 use crate::transport::{
-    self, IDENTIFIED_SINCE, Negotiated, Pool, Purpose, Reconnects, Versions, read_frame,
-    write_frame,
+    self, Negotiated, Pool, Purpose, Reconnects, Versions, read_frame, write_frame,
 };
 use agent_env::Env;
 
@@ -107,17 +106,10 @@ impl Shared {
         self.replaced.swap(Arc::default()).cancel();
     }
 
-    /// Greets the server `target` at `address`; `None` if it is of a release without greetings.
-    pub(super) async fn greet(
-        &self,
-        target: RaftId,
-        address: SocketAddr,
-    ) -> RpcResult<Option<Greeting>> {
-        if !self.versions.may_speak(address, IDENTIFIED_SINCE) {
-            return Ok(None);
-        }
+    /// Greets the server `target` at `address`.
+    pub(super) async fn greet(&self, target: RaftId, address: SocketAddr) -> RpcResult<Greeting> {
         let (_, greeting) = self.open(target, address, Purpose::Greeting).await?;
-        Ok(Some(greeting))
+        Ok(greeting)
     }
 
     /// Opens a connection, and returns it with the answer of the other server once that has accepted it.
@@ -132,7 +124,7 @@ impl Shared {
         let mut connection = transport::open(net, address, purpose, &self.versions, timeout)
             .await
             .map_err(io_error)?;
-        let introduction = self.introduction(route, connection.version);
+        let introduction = self.introduction(route);
         let stream = &mut connection.stream;
         let exchange = async {
             write_frame(stream, &[&introduction]).await?;
@@ -157,13 +149,11 @@ impl Shared {
         Ok(Route { cluster, from, to })
     }
 
-    /// The start of every call and connection: the route, and the hello if the version has one.
-    fn introduction(&self, route: Route, version: u8) -> Vec<u8> {
+    /// The start of every call and connection: the route and the hello.
+    fn introduction(&self, route: Route) -> Vec<u8> {
         let mut bytes = Vec::new();
         route.put(&mut bytes);
-        if version >= IDENTIFIED_SINCE {
-            put_hello(&self.gate.hello(), &mut bytes);
-        }
+        put_hello(&self.gate.hello(), &mut bytes);
         bytes
     }
 }
@@ -268,8 +258,8 @@ impl OtherServer {
         timeout: Duration,
     ) -> RpcResult<A> {
         let route = self.shared.route(self.target)?;
-        let request = |version: u8| {
-            let mut body = self.shared.introduction(route, version);
+        let request = |_version| {
+            let mut body = self.shared.introduction(route);
             body.extend_from_slice(&encode(message));
             Bytes::from(body)
         };

@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::admission::Hello;
 use super::blocking::run_blocking;
 use super::codec::{WireVote, decode, encode};
-use super::greeting::{Distrust, Greeter};
+use super::greeting::Greeter;
 use super::identity::Identity;
 use super::log::DiskSpace;
 use super::network::{Shared as Network, answer, method};
@@ -28,8 +28,7 @@ use super::wire::{
 };
 use super::{TypeConfig, types};
 use crate::transport::{
-    self, HANDSHAKE_TIMEOUT, Handler, IDENTIFIED_SINCE, IncomingCall, Negotiated, put_frame,
-    read_frame, write_frame,
+    self, HANDSHAKE_TIMEOUT, Handler, IncomingCall, Negotiated, put_frame, read_frame, write_frame,
 };
 use agent_state::{KeyTable, StoreDecoder};
 
@@ -68,8 +67,7 @@ pub struct Service {
 
 /// The admitted sender of a message.
 struct Sender {
-    /// `None` for a server of a release without greetings.
-    incarnation: Option<u64>,
+    incarnation: u64,
     /// Cancelled when another process takes its place, or its history turns out to differ.
     replaced: CancellationToken,
 }
@@ -85,15 +83,6 @@ enum Rejection {
 impl From<super::codec::Error> for Rejection {
     fn from(error: super::codec::Error) -> Self {
         Rejection::Malformed(decode_error(error))
-    }
-}
-
-impl From<Distrust> for Rejection {
-    fn from(distrust: Distrust) -> Self {
-        match distrust {
-            Distrust::Refused(why) => Rejection::Refused(why),
-            Distrust::Unidentified(why) => Rejection::Malformed(transport::Error::Protocol(why)),
-        }
     }
 }
 
@@ -147,25 +136,20 @@ impl Service {
 
     /// Removes the introduction from the front of a message, and checks it: the route, the sender's process and its
     /// history.
-    async fn admit(
-        &self,
-        message: &mut Bytes,
-        version: u8,
-        adopts: bool,
-    ) -> Result<Sender, Rejection> {
+    async fn admit(&self, message: &mut Bytes, adopts: bool) -> Result<Sender, Rejection> {
         let route = Route::take(message)?;
-        let hello = (version >= IDENTIFIED_SINCE).then(|| take_hello(message));
-        let hello: Option<Hello> = hello.transpose()?;
+        let hello: Hello = take_hello(message)?;
         // openraft waits for the disk; further messages would only queue up.
         if self.disk_space.borrow().is_blocked() {
             return Err(Rejection::Refused(DISK_FULL.to_owned()));
         }
         self.check_route(route, adopts)?;
-        let replaced = self.greeter.verify(route.from, hello.as_ref()).await?;
+        let verified = self.greeter.verify(route.from, &hello).await;
+        let replaced = verified.map_err(Rejection::Refused)?;
         self.greeter.wait_for_roll_call().await;
         Ok(Sender {
             replaced,
-            incarnation: hello.map(|hello| hello.incarnation),
+            incarnation: hello.incarnation,
         })
     }
 
@@ -200,9 +184,8 @@ impl Service {
 
     /// Handles the append requests of one connection, in order, until it ends.
     pub async fn serve_append(&self, connection: Negotiated) -> Result<(), transport::Error> {
-        let Negotiated { stream, version } = connection;
-        let (mut read, mut write) = tokio::io::split(stream);
-        let Some(leader) = self.handshake(&mut read, &mut write, version).await? else {
+        let (mut read, mut write) = tokio::io::split(connection.stream);
+        let Some(leader) = self.handshake(&mut read, &mut write).await? else {
             return Ok(());
         };
         let (network, metrics) = (self.network.clone(), self.raft.metrics());
@@ -298,9 +281,8 @@ impl Service {
 
     /// Receives the snapshot on one connection and installs it.
     pub async fn serve_snapshot(&self, connection: Negotiated) -> Result<(), transport::Error> {
-        let Negotiated { stream, version } = connection;
-        let (mut read, mut write) = tokio::io::split(stream);
-        let leader = self.handshake(&mut read, &mut write, version).await?;
+        let (mut read, mut write) = tokio::io::split(connection.stream);
+        let leader = self.handshake(&mut read, &mut write).await?;
         if leader.is_none() {
             return Ok(());
         }
@@ -416,14 +398,13 @@ impl Service {
         &self,
         read: &mut R,
         write: &mut W,
-        version: u8,
     ) -> Result<Option<Sender>, transport::Error>
     where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
         let mut introduction = next_frame(read).await?;
-        let (admission, sender) = match self.admit(&mut introduction, version, true).await {
+        let (admission, sender) = match self.admit(&mut introduction, true).await {
             Ok(sender) => (Admission::Admitted(()), Some(sender)),
             Err(Rejection::Refused(why)) => (Admission::Refused(why), None),
             Err(Rejection::Malformed(error)) => return Err(error),
@@ -452,7 +433,7 @@ impl Service {
 
     async fn call(&self, call: IncomingCall) -> Result<Bytes, Rejection> {
         let (method, mut body) = (call.method, call.body);
-        self.admit(&mut body, call.version, false).await?;
+        self.admit(&mut body, false).await?;
         let stopped = |error: &dyn std::fmt::Display| Rejection::Refused(error.to_string());
         match method {
             method::VOTE | method::PRE_VOTE => {

@@ -18,7 +18,7 @@ pub use handshake::{Negotiated, accept, open};
 pub use mux::{Caller, Handler, IncomingCall, REPLACED_TIME_MAX, serve};
 pub use pool::Pool;
 pub(crate) use reconnects::Reconnects;
-pub use versions::{CURRENT, IDENTIFIED_SINCE, UNANNOUNCED, VersionRange, Versions};
+pub use versions::{CURRENT, UNANNOUNCED, VersionRange, Versions};
 
 use std::io;
 use std::net::SocketAddr;

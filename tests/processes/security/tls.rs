@@ -143,7 +143,7 @@ fn connections_need_a_certificate_and_a_client_cannot_become_a_server() {
     // Without TLS, the server port answers nothing.
     let mut plain = TcpStream::connect(cluster["A"].server_address()).expect("it listens");
     plain
-        .write_all(b"ccr\x02\x01")
+        .write_all(b"ccr\x03\x01")
         .expect("the kernel accepts it");
     let mut answer = Vec::new();
     // The server may also reset the connection.

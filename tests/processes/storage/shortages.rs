@@ -66,7 +66,7 @@ fn idle_connections_leave_descriptors_for_the_log_raft_and_gossip() {
     let mut own = connect(&cluster["A"]);
     let mut idle = Vec::new();
     // On the server port, some say that they are for requests, and some say nothing.
-    for (port, first) in [(8500, ""), (8600, ""), (8300, "ccr\x02\x01"), (8300, "")] {
+    for (port, first) in [(8500, ""), (8600, ""), (8300, "ccr\x03\x01"), (8300, "")] {
         for _ in 0..120 {
             let mut stream = TcpStream::connect((cluster["A"].ip, port)).expect("a connection");
             // It may be closed already.

@@ -11,7 +11,7 @@ use tests::{Agent, Cluster, DEADLINE, SERVERS, eventually};
 use uuid::Uuid;
 
 /// First bytes of a connection between nodes, with the current version.
-const MAGIC: [u8; 4] = *b"ccr\x02";
+const MAGIC: [u8; 4] = *b"ccr\x03";
 
 // Purposes of a connection: the byte after the magic.
 const CALL: u8 = 1;
@@ -32,6 +32,9 @@ fn open(address: SocketAddr, purpose: u8) -> TcpStream {
     let mut stream = connect(address);
     let preamble = [&MAGIC[..], &[purpose]].concat();
     stream.write_all(&preamble).expect("it reads");
+    stream
+        .read_exact(&mut [0; 17])
+        .expect("version and cluster");
     stream
 }
 
@@ -124,12 +127,13 @@ fn idle_state(agent: &Agent) -> BTreeMap<String, String> {
     })
 }
 
-/// The header of every Raft message: the ids of the cluster, the sender and the receiver.
+/// The header of every Raft message: the ids of the cluster, the sender and the receiver, and a hello without epochs.
 fn route(to: &Agent, from: u64) -> Vec<u8> {
     let cluster = to.info("consul", "cluster_id").expect("it is up");
     let cluster: Uuid = cluster.parse().expect("an id");
     let ids = [from, raft_id(to)].map(u64::to_le_bytes);
-    [cluster.as_bytes(), ids.as_flattened()].concat()
+    let hello = [5, 0, 0, 0, 1, 7, 0, 0, 0];
+    [cluster.as_bytes(), ids.as_flattened(), &hello].concat()
 }
 
 fn raft_id(agent: &Agent) -> u64 {
@@ -143,7 +147,7 @@ fn a_connection_of_another_version_is_closed() {
     cluster["A"].put("/v1/kv/key", "value");
     let before = SERVERS.map(|name| idle_state(&cluster[name]));
     let address = cluster.block.socket(2, 8300);
-    for (version, purpose) in [(1, CALL), (4, RAFT), (5, APPEND), (6, SNAPSHOT)] {
+    for (version, purpose) in [(2, CALL), (4, RAFT), (5, APPEND), (6, SNAPSHOT)] {
         // A repetition is not logged again.
         for _ in 0..3 {
             let mut stream = connect(address);
@@ -152,7 +156,7 @@ fn a_connection_of_another_version_is_closed() {
             assert_closed(stream);
         }
         let line = format!(
-            "protocol version {version}, this node speaks 2-3: run the same version everywhere"
+            "protocol version {version}, this node speaks 3: run the same version everywhere"
         );
         cluster["B"].wait_for_line(&line);
         assert_eq!(cluster["B"].count(&line), 1);
@@ -194,10 +198,6 @@ fn raft_messages_of_another_version_are_refused() {
         .expect("two of them follow");
     let (follower, address) = (&cluster[name], cluster.block.socket(number, 8300));
     let before = SERVERS.map(|name| idle_state(&cluster[name]));
-    // The leader announces version 3, so a message of version 2 in its name comes from a copy of an earlier release.
-    let mut stream = open(address, APPEND);
-    send_frame(&mut stream, &route(follower, raft_id(&cluster[&leader])));
-    assert_closed(stream);
     let route = route(follower, 1);
 
     for (method, version) in [(1, 9), (2, 10), (3, 11)] {

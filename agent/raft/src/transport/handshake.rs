@@ -1,7 +1,7 @@
 //! The start of a connection: five bytes that name the protocol, its version and the purpose of the connection.
 //!
-//! A server that does not speak the version closes the connection. Since version 3 it sends the version and the id
-//! of its cluster before anything else if it does. So nothing has been sent yet when a version is refused, or when the
+//! A server that does not speak the version closes the connection. Otherwise it sends the version and the id
+//! of its cluster before anything else. So nothing has been sent yet when a version is refused, or when the
 //! address now belongs to a server of another cluster (safety rule 10).
 
 use std::io;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use uuid::Uuid;
 
-use super::{Error, IDENTIFIED_SINCE, Purpose, VersionRange, Versions};
+use super::{Error, Purpose, VersionRange, Versions};
 use agent_env::{BoxStream, Net};
 
 /// First bytes of every connection, before the version.
@@ -38,23 +38,19 @@ pub async fn open(
 ) -> Result<Negotiated, Error> {
     let (own, candidates) = (versions.own(), versions.candidates(address)?);
     let connect = async {
-        let is_possible =
-            |version: &u8| purpose != Purpose::Greeting || *version >= IDENTIFIED_SINCE;
-        for version in candidates.filter(is_possible) {
+        for version in candidates {
             let mut stream = net.connect(address).await?;
             let [a, b, c] = MAGIC;
             let preamble = [a, b, c, version, purpose as u8];
             stream.write_all(&preamble).await?;
             stream.flush().await?;
-            if version >= IDENTIFIED_SINCE {
-                if !is_confirmed(&mut stream).await? {
-                    continue;
-                }
-                let cluster = Uuid::from_u128(stream.read_u128().await?);
-                // Raft's messages name their cluster, and the receiver reports a wrong one.
-                if matches!(purpose, Purpose::Call | Purpose::Certify) {
-                    check_cluster(cluster, versions.expected_cluster(address))?;
-                }
+            if !is_confirmed(&mut stream).await? {
+                continue;
+            }
+            let cluster = Uuid::from_u128(stream.read_u128().await?);
+            // Raft's messages name their cluster, and the receiver reports a wrong one.
+            if matches!(purpose, Purpose::Call | Purpose::Certify) {
+                check_cluster(cluster, versions.expected_cluster(address))?;
             }
             return io::Result::Ok(Negotiated { stream, version });
         }
@@ -112,11 +108,9 @@ pub async fn accept(
         return Err(Error::Version { found, own });
     }
     let purpose = Purpose::try_from(purpose)?;
-    if version >= IDENTIFIED_SINCE {
-        let answer = [&[version][..], cluster.unwrap_or_default().as_bytes()].concat();
-        stream.write_all(&answer).await.map_err(Error::Lost)?;
-        stream.flush().await.map_err(Error::Lost)?;
-    }
+    let answer = [&[version][..], cluster.unwrap_or_default().as_bytes()].concat();
+    stream.write_all(&answer).await.map_err(Error::Lost)?;
+    stream.flush().await.map_err(Error::Lost)?;
     Ok((Negotiated { stream, version }, purpose))
 }
 

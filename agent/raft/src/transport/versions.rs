@@ -11,10 +11,7 @@ use super::Error;
 pub use agent_types::formats::VersionRange;
 
 /// The versions of this program. `docs/contributing.md` describes how a release changes them.
-pub const CURRENT: VersionRange = VersionRange::new(2, 3);
-
-/// First version in which a server names its cluster, and Raft's messages name the process that sends them.
-pub const IDENTIFIED_SINCE: u8 = 3;
+pub const CURRENT: VersionRange = VersionRange::new(3, 3);
 
 /// The versions of an agent that announces none, as those of release 0.1.0.
 pub const UNANNOUNCED: VersionRange = VersionRange::new(2, 2);
@@ -69,18 +66,6 @@ impl Versions {
     /// The cluster that the server at `address` must belong to; `None` if any will do.
     pub(super) fn expected_cluster(&self, address: SocketAddr) -> Option<Uuid> {
         self.clusters.get()?(address)
-    }
-
-    /// Whether the server at `address` announces `version` or a later one that this agent speaks, too.
-    pub(crate) fn both_speak(&self, address: SocketAddr, version: u8) -> bool {
-        let announced = self.announced.get().and_then(|lookup| lookup(address));
-        announced.and_then(|theirs| self.own.highest_common(theirs)) >= Some(version)
-    }
-
-    /// Whether `version` or a later one is worth trying with the server at `address`.
-    pub(crate) fn may_speak(&self, address: SocketAddr, version: u8) -> bool {
-        let candidates = self.candidates(address);
-        candidates.is_ok_and(|mut candidates| candidates.next() >= Some(version))
     }
 
     /// The versions to connect with to a server, the best first. The later ones are for a server that is not known yet,

@@ -23,9 +23,7 @@ use crate::rpc::{Mark, Request, Response};
 use crate::tls::{Peer, Tls};
 use agent_env::{BoxStream, Listener};
 use agent_raft::Service;
-use agent_raft::transport::{
-    self, Handler, IDENTIFIED_SINCE, IncomingCall, MAX_FRAME, Purpose, REPLACED_TIME_MAX,
-};
+use agent_raft::transport::{self, Handler, IncomingCall, MAX_FRAME, Purpose, REPLACED_TIME_MAX};
 use agent_types::ReportedErrors;
 
 /// Most open connections of clients without a certificate, which are unauthenticated, and the time limit of each.
@@ -124,7 +122,7 @@ impl Handler for Calls {
             method,
             body,
             deadline,
-            version,
+            ..
         } = call;
         if method != Request::METHOD {
             return Err(transport::Error::Protocol(format!(
@@ -158,7 +156,7 @@ impl Handler for Calls {
         let answered = match request {
             Ok(_) if !is_admitted => Response(Err(crate::node::Error::RateExceeded)),
             // The sender tries again, on a connection whose start names the cluster.
-            Ok(request) if self.is_unchecked(version) && request.needs_cluster() => {
+            Ok(request) if self.is_unchecked() && request.needs_cluster() => {
                 Response(Err(crate::node::Error::NoLeader))
             }
             Ok(request) if request.is_read_of_many() => {
@@ -201,15 +199,13 @@ fn encode_read(response: Response) -> Bytes {
 
 impl Calls {
     /// Whether this server belongs to a cluster by now that the other node could not check (safety rule 10).
-    fn is_unchecked(&self, version: u8) -> bool {
-        self.named.is_none() && version >= IDENTIFIED_SINCE && self.node.own_cluster().is_some()
+    fn is_unchecked(&self) -> bool {
+        self.named.is_none() && self.node.own_cluster().is_some()
     }
 
     /// Waits until [`Self::is_unchecked`].
-    async fn until_unchecked(self: Arc<Self>, version: u8) {
-        if let (None, Some(server)) = (self.named, &self.node.inner.server)
-            && version >= IDENTIFIED_SINCE
-        {
+    async fn until_unchecked(self: Arc<Self>) {
+        if let (None, Some(server)) = (self.named, &self.node.inner.server) {
             let mut cluster = server.consensus.identity().watch_cluster();
             if cluster.wait_for(Option::is_some).await.is_ok() {
                 return;
@@ -349,7 +345,7 @@ async fn connection(
         return Ok(());
     }
     let outdated = settings.until_outdated(calls.clone(), peer, purpose);
-    let unchecked = calls.clone().until_unchecked(connection.version);
+    let unchecked = calls.clone().until_unchecked();
     match purpose {
         Purpose::Call => {
             let outdated = async {

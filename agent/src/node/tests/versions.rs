@@ -31,11 +31,11 @@ fn incompatible_members(node: &Node) -> Option<String> {
 async fn neighbouring_releases_agree_on_a_version_and_share_a_cluster() {
     let fixture = Fixture::new();
     let a = fixture
-        .start_speaking(1, (2, 3), r#", "bootstrap": true"#)
+        .start_speaking(1, (3, 4), r#", "bootstrap": true"#)
         .await;
-    let b = fixture.start_speaking(2, (2, 2), "").await;
-    let c = fixture.start_speaking(3, (2, 3), "").await;
-    let client = fixture.start_speaking(9, (2, 3), "").await;
+    let b = fixture.start_speaking(2, (3, 3), "").await;
+    let c = fixture.start_speaking(3, (3, 4), "").await;
+    let client = fixture.start_speaking(9, (3, 4), "").await;
     for n in [2, 3, 9] {
         assert_eq!(a.join(&fixture.address(n)).await.unwrap(), 1);
     }
@@ -45,10 +45,10 @@ async fn neighbouring_releases_agree_on_a_version_and_share_a_cluster() {
         assert_eq!(put(node, "k").await.unwrap(), Outcome::Bool(true));
         assert_eq!(incompatible_members(node), None);
     }
-    for (node, server, expected) in [(&a, 3, 3), (&c, 1, 3), (&client, 1, 3), (&client, 2, 2)] {
+    for (node, server, expected) in [(&a, 3, 4), (&c, 1, 4), (&client, 1, 4), (&client, 2, 3)] {
         assert_eq!(fixture.version(node, server).await, expected);
     }
-    assert_eq!(fixture.version(&b, 1).await, 2);
+    assert_eq!(fixture.version(&b, 1).await, 3);
     for node in [client, a, b, c] {
         node.shutdown().await;
     }
@@ -58,11 +58,11 @@ async fn neighbouring_releases_agree_on_a_version_and_share_a_cluster() {
 async fn agents_without_a_common_version_name_each_other() {
     let fixture = Fixture::new();
     let server = fixture
-        .start_speaking(1, (3, 3), r#", "bootstrap": true"#)
+        .start_speaking(1, (4, 4), r#", "bootstrap": true"#)
         .await;
     until("the server leads", async || status(&server).is_leader()).await;
     let quick = r#", "performance": {"rpc_hold_timeout": "50ms"}"#;
-    let client = fixture.start_speaking(9, (2, 2), quick).await;
+    let client = fixture.start_speaking(9, (3, 3), quick).await;
     assert_eq!(client.join(&fixture.address(1)).await.unwrap(), 1);
     for (node, other) in [(&server, "n9"), (&client, "n1")] {
         until("the other is named", async || {
