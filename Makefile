@@ -97,8 +97,8 @@ test: run-tests
 test-e2e: run-tests
 
 ifneq ($(filter test-all,$(MAKECMDGOALS)),)
-# The tests that store the data and names of a release are ignored, too.
-export TEST_OPTIONS := --include-ignored --skip=make_the_
+# The tests that store the data and names of a release are ignored, too, and so is the long search of `soak`.
+export TEST_OPTIONS := --include-ignored --skip=make_the_ --skip=wide_bounds
 export TEST_DEADLINE ?= 3h
 export PROPTEST_RNG_SEED ?= $(shell date +%Y%m%d)
 export KUBE_NODES := 3
@@ -170,6 +170,7 @@ CHECKED := --config profile.dev.package.validit.debug-assertions=true
 soak:
 	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked --profile soak --test simulation -- --nocapture
 ifndef SEED
+	$(CARGO) test --locked --profile soak -p agent-raft --lib -- --ignored --nocapture wide_bounds
 	$(CARGO) build $(PROGRAMS) $(CHECKED)
 	ROUNDS=$(ROUNDS) $(CARGO) test --workspace --locked $(CHECKED) --test chaos
 	ROUNDS=$(LONG_ROUNDS) FAULT_SECONDS=60 $(CARGO) test --workspace --locked $(CHECKED) --test chaos

@@ -14,12 +14,13 @@ use openraft::{ChangeMembers, Config, Instant as _, Raft, ServerState, SnapshotP
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::admission::Gate;
 use super::batch::{ProposalBatcher, ReadIndexBatcher};
 use super::confirmation::DirectConfirmation;
 use super::contacts::{Contacts, Quorum};
+use super::epochs::Epochs;
 use super::epochs::store::{self as epochs, EpochStore};
 use super::error::{Error, stopped, write_error};
+use super::gate::Gate;
 use super::greeting::Greeter;
 use super::identity::{self, Identity};
 use super::inspect::Inspector;
@@ -219,7 +220,7 @@ impl Consensus {
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
         // Whoever recovers a server has decided to continue with its disk.
-        let needs_roll_call = has_data && !epochs.lock().is_recovering();
+        let needs_roll_call = has_data && !epochs.read(Epochs::is_recovering);
         // The roll call needs the voters.
         let _ = raft.with_raft_state(|_| ()).await;
         let greeter = Arc::new(Greeter::new(

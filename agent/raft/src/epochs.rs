@@ -25,16 +25,16 @@ pub(super) const RECOVERY_TERMS: u64 = 1000;
 pub(super) type Incarnation = u64;
 
 /// What is known of one term.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Epoch {
-    /// The process that led it. Unknown for leaders of release 0.2.0 and earlier.
+    /// The process that led it, if known.
     leader: Option<Incarnation>,
     /// Lowest and highest index that is known to be committed with this term.
     committed: Option<(u64, u64)>,
 }
 
 /// What a server knows about the history of its cluster, whether or not its own log has these entries.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Epochs {
     terms: BTreeMap<u64, Epoch>,
     /// Term with which the latest recovery began; 0 without one.
@@ -117,6 +117,10 @@ impl Epochs {
     pub(super) fn record_committed(&mut self, id: WireLogId) -> bool {
         if self.check_entry(id).is_err() {
             self.forget_after(id);
+            // That recovery belongs to the other history. Without its entries, it would count as this server's own.
+            if self.recovery_term > id.term {
+                self.recovery_term = 0;
+            }
         }
         let committed = &mut self.terms.entry(id.term).or_default().committed;
         let is_first = committed.is_none();
@@ -130,9 +134,20 @@ impl Epochs {
         self.restored_from = self.restored_from.max(Some((index, cluster)));
     }
 
-    /// Records a recovery that gives up everything after the entry `last`, and goes on in `term`.
-    pub(super) fn record_recovery(&mut self, last: WireLogId, term: u64) {
+    /// Records a recovery that gives up everything but this server's log, and goes on in `term`. The log ends with `last`,
+    /// and `term_at` has the terms of its entries, unless they are purged.
+    pub(super) fn record_recovery(
+        &mut self,
+        last: WireLogId,
+        term_at: impl Fn(u64) -> Option<u64>,
+        term: u64,
+    ) {
         self.forget_after(last);
+        for (term, epoch) in &mut self.terms {
+            let is_kept = |index: &u64| term_at(*index).is_none_or(|own| own == *term);
+            let kept = |(first, last)| Some((first, (first..=last).rfind(is_kept)?));
+            epoch.committed = epoch.committed.and_then(kept);
+        }
         self.recovery_term = term;
     }
 
@@ -142,7 +157,10 @@ impl Epochs {
     /// They contradict each other.
     pub(super) fn merged(&self, other: &Self) -> Result<Self, Fork> {
         let mut all = self.clone();
-        for (term, theirs) in &other.terms {
+        // A recovery and its leaders become part of the history with its first committed entry.
+        let is_pending = other.is_recovering();
+        let is_settled = |(term, _): &(&u64, _)| !is_pending || **term < other.recovery_term;
+        for (term, theirs) in other.terms.iter().filter(is_settled) {
             let own = all.terms.entry(*term).or_default();
             if own.leader.zip(theirs.leader).is_some_and(|(a, b)| a != b) {
                 return Err(Fork::Leaders(*term));
@@ -157,8 +175,7 @@ impl Epochs {
             }
             end = Some(last);
         }
-        // A recovery becomes part of the history with its first committed entry.
-        if !other.is_recovering() {
+        if !is_pending {
             all.recovery_term = all.recovery_term.max(other.recovery_term);
         }
         all.restored_from = all.restored_from.max(other.restored_from);

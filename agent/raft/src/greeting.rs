@@ -18,13 +18,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::admission::Hello;
+use super::admission::{Message, Verdict};
 use super::consensus::SILENCE_MAX;
 use super::contacts::Quorum;
 use super::lease::quorum;
 use super::log::DiskSpace;
 use super::network::Shared as Network;
 use super::roll_call::{Presence, RollCall};
+use super::wire::Hello;
 use super::{RaftId, TypeConfig};
 
 /// Time between two greetings of a server.
@@ -161,11 +162,19 @@ impl Greeter {
         }
     }
 
+    fn learn(&self, from: RaftId, hello: &Hello) -> Verdict {
+        let hello = Message::Hello {
+            from,
+            is_peer: self.configured_address(from).is_some(),
+            epochs: &hello.epochs,
+        };
+        self.network.gate.admit_from(from, hello)
+    }
+
     fn learn_from_new_process(&self, id: RaftId, hello: &Hello) {
-        let gate = &self.network.gate;
-        if !self.is_left_out(id) && gate.learn(id, &hello.epochs).is_ok() {
+        if self.learn(id, hello).is_ok() {
             // If this server's disk went back in time, it must still know that after its next restart.
-            gate.epochs.change(|_| true);
+            self.network.gate.epochs.change(|own| own.must_save = true);
         }
         self.responded
             .send_if_modified(|all| all.as_mut().is_some_and(|all| all.insert(id)));
@@ -205,10 +214,6 @@ impl Greeter {
         hello: &Hello,
     ) -> Result<CancellationToken, String> {
         let gate = &self.network.gate;
-        if self.is_left_out(id) {
-            let why = "this server is being recovered without the sender";
-            return Err(why.to_owned());
-        }
         // Without an address, no other holder is known: this server is new, or far behind.
         let mut replaced = CancellationToken::new();
         if let Some(address) = self.address(id) {
@@ -222,8 +227,7 @@ impl Greeter {
                 )
             })?;
         }
-        let learnt = gate.learn(id, &hello.epochs);
-        learnt.map_err(|fork| format!("the histories differ: {fork}"))?;
+        self.learn(id, hello).map_err(|why| why.to_string())?;
         Ok(replaced)
     }
 
@@ -322,9 +326,9 @@ impl Greeter {
             gate.set_holder(id, address, hello.incarnation);
             if is_new {
                 self.learn_from_new_process(id, &hello);
-            } else if !self.is_left_out(id) {
+            } else {
                 // The gate records a fork.
-                let _ = gate.learn(id, &hello.epochs);
+                let _ = self.learn(id, &hello);
             }
             let since = self.contact(id).blocked_since.unwrap_or_else(Instant::now);
             contact.blocked_since = cannot_reach_you.then_some(since);
@@ -343,12 +347,6 @@ impl Greeter {
         time >= *limit
             && !self.is_roll_call_complete()
             && timeout(*limit, env.net.is_listening(address)).await == Ok(true)
-    }
-
-    /// Whether this server is being recovered, and `id` is not among the remaining servers. What that one has committed
-    /// has been given up.
-    fn is_left_out(&self, id: RaftId) -> bool {
-        self.network.gate.epochs.lock().is_recovering() && self.configured_address(id).is_none()
     }
 
     /// The other servers, from the configuration and from gossip. None while this server belongs to no cluster.

@@ -28,11 +28,12 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::admission::Gate;
+use super::admission::Message;
 use super::blocking::run_blocking;
 use super::codec::{WireVote, decode, encode};
 use super::contacts::Contacts;
 use super::election::ELECTION_TIME_MAX;
+use super::gate::Gate;
 use super::greeting::Greeting;
 use super::identity::Identity;
 use super::progress::Freshness;
@@ -292,7 +293,7 @@ impl OtherServer {
         timeout: Duration,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         let request = WireVoteRequest::from(request);
-        let eligible = self.shared.gate.check_own_candidacy(request.last_log_id);
+        let eligible = self.shared.gate.admit(Message::Campaign);
         eligible.map_err(unreachable)?;
         let answer: WireVoteResponse = self.call(method, &request, timeout).await?;
         Ok(answer.into())

@@ -17,8 +17,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::epochs::RECOVERY_TERMS;
 use super::epochs::store::EpochStore;
+use super::epochs::{Epochs, RECOVERY_TERMS};
 use super::identity::Identity;
 use super::log::LogStore;
 use super::snapshot::SnapshotStore;
@@ -276,9 +276,11 @@ async fn begin_recovery(
 ) -> io::Result<()> {
     let vote = log.get_log_reader().await.read_vote().await?;
     let voted = vote.map_or(0, |vote| vote.leader_id.term);
-    let term = voted.max(epochs.lock().last_term()) + RECOVERY_TERMS;
+    let term = voted.max(epochs.read(Epochs::last_term)) + RECOVERY_TERMS;
     log.save_vote(&Vote::new(term, own)).await?;
-    epochs.lock().record_recovery(last.into(), term);
+    let reader = log.reader();
+    let term_at = |index| reader.term_at(index);
+    epochs.change(|own| own.epochs.record_recovery(last.into(), term_at, term));
     epochs.save()
 }
 

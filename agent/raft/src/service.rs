@@ -13,9 +13,11 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::admission::Hello;
+use super::admission::{Message, Pass};
 use super::blocking::run_blocking;
-use super::codec::{WireVote, decode, encode};
+use super::codec::{WireLogId, WireVote, decode, encode};
+use super::epochs::Incarnation;
+use super::gate::Gate;
 use super::greeting::Greeter;
 use super::identity::Identity;
 use super::log::DiskSpace;
@@ -26,7 +28,7 @@ use super::wire::{
     Admission, Route, SnapshotPart, WireAppendResponse, WireSnapshotHead, WireTransfer,
     WireVoteRequest, WireVoteResponse, decode_append, take_hello,
 };
-use super::{TypeConfig, types};
+use super::{RaftId, TypeConfig, types};
 use crate::transport::{
     self, HANDSHAKE_TIMEOUT, Handler, IncomingCall, Negotiated, put_frame, read_frame, write_frame,
 };
@@ -67,9 +69,23 @@ pub struct Service {
 
 /// The admitted sender of a message.
 struct Sender {
-    incarnation: u64,
+    id: RaftId,
+    incarnation: Incarnation,
     /// Cancelled when another process takes its place, or its history turns out to differ.
     replaced: CancellationToken,
+}
+
+impl Sender {
+    /// Whether this leader's append or snapshot may reach Raft.
+    fn may_append(&self, gate: &Gate, term: u64, own_term: u64, ids: &[WireLogId]) -> bool {
+        let append = Message::Append {
+            leader: self.incarnation,
+            term,
+            own_term,
+            ids,
+        };
+        !self.replaced.is_cancelled() && gate.admit_from(self.id, append).is_ok()
+    }
 }
 
 /// Why a message is rejected.
@@ -138,7 +154,7 @@ impl Service {
     /// history.
     async fn admit(&self, message: &mut Bytes, adopts: bool) -> Result<Sender, Rejection> {
         let route = Route::take(message)?;
-        let hello: Hello = take_hello(message)?;
+        let hello = take_hello(message)?;
         // openraft waits for the disk; further messages would only queue up.
         if self.disk_space.borrow().is_blocked() {
             return Err(Rejection::Refused(DISK_FULL.to_owned()));
@@ -148,6 +164,7 @@ impl Service {
         let replaced = verified.map_err(Rejection::Refused)?;
         self.greeter.wait_for_roll_call().await;
         Ok(Sender {
+            id: route.from,
             replaced,
             incarnation: hello.incarnation,
         })
@@ -208,13 +225,15 @@ impl Service {
                         metrics.last_applied.map(|id| id.index),
                     )
                 };
-                // openraft would replace committed entries with those of another history.
-                if leader.replaced.is_cancelled()
-                    || !(network.gate).admits_append(leader.incarnation, &request, own_term)
-                {
+                let term = request.vote.leader_id.term;
+                let terms =
+                    (request.entries).chunk_by(|a, b| a.log_id.leader_id == b.log_id.leader_id);
+                let ends = terms.flat_map(|of| [of[0].log_id, of[of.len() - 1].log_id]);
+                let ids = request.prev_log_id.into_iter().chain(ends);
+                let ids: Vec<_> = ids.map(Into::into).collect();
+                if !leader.may_append(&network.gate, term, own_term, &ids) {
                     break;
                 }
-                let term = request.vote.leader_id.term;
                 // openraft takes the commit index even of a request that it refuses, also beyond a log that was rolled back.
                 if term < own_term {
                     request.leader_commit = None;
@@ -228,7 +247,7 @@ impl Service {
                         .freshness()
                         .record_commit(commit.index, now, applied);
                 }
-                if !request.entries.is_empty() && !may_append(&mut disk_space).await {
+                if !request.entries.is_empty() && !wait_for_space(&mut disk_space).await {
                     break;
                 }
                 if queue.send(request).await.is_err() {
@@ -282,14 +301,13 @@ impl Service {
     /// Receives the snapshot on one connection and installs it.
     pub async fn serve_snapshot(&self, connection: Negotiated) -> Result<(), transport::Error> {
         let (mut read, mut write) = tokio::io::split(connection.stream);
-        let leader = self.handshake(&mut read, &mut write).await?;
-        if leader.is_none() {
+        let Some(leader) = self.handshake(&mut read, &mut write).await? else {
             return Ok(());
-        }
+        };
         let frame = next_frame(&mut read).await?;
         let head: WireSnapshotHead = decode(&frame).map_err(decode_error)?;
         let admission = match self.receive(&mut read, &head).await? {
-            Ok(received) => self.install(head, received).await,
+            Ok(received) => self.install(&leader, head, received).await,
             Err(why) => {
                 tracing::warn!(target: "raft", "refused a snapshot: {why}");
                 Admission::Refused(why)
@@ -339,7 +357,12 @@ impl Service {
         }
     }
 
-    async fn install(&self, head: WireSnapshotHead, received: Received) -> Admission<WireVote> {
+    async fn install(
+        &self,
+        leader: &Sender,
+        head: WireSnapshotHead,
+        received: Received,
+    ) -> Admission<WireVote> {
         let vote: types::Vote = head.vote.into();
         let meta = match types::SnapshotMeta::try_from(head.meta.clone()) {
             Ok(meta) => meta,
@@ -355,6 +378,11 @@ impl Service {
         if beyond_vote || conflicts {
             tracing::error!(target: "raft", "refused a snapshot that contradicts this server's log");
             return Admission::Refused("the snapshot contradicts this server's log".to_owned());
+        }
+        let own_term = self.raft.metrics().borrow_watched().vote.leader_id.term;
+        let ids = head.meta.last_log_id.as_slice();
+        if !leader.may_append(&self.network.gate, head.vote.term, own_term, ids) {
+            return Admission::Refused("the sender does not lead this server's history".to_owned());
         }
         let snapshot = Snapshot {
             meta: head.meta,
@@ -415,36 +443,26 @@ impl Service {
         Ok(sender)
     }
 
-    /// Checks a request for a vote against what is known of the history, which this server's disk may have forgotten.
-    fn check_vote(&self, method: u8, request: &WireVoteRequest) -> Result<(), Rejection> {
-        let (gate, term) = (&self.network.gate, request.vote.term);
-        if method == method::VOTE && gate.epochs.lock().leader_of(term).is_some() {
-            return Err(Rejection::Refused(format!("term {term} has a leader")));
-        }
-        // openraft would respond to this before it responds to the vote, and the candidate would start again.
-        if method == method::PRE_VOTE && gate.log.is_waiting_for_disk() {
-            return Err(Rejection::Refused(
-                "this server is saving a vote".to_owned(),
-            ));
-        }
-        let eligible = gate.check_candidate(request.last_log_id);
-        eligible.map_err(|why| Rejection::Refused(why.to_string()))
-    }
-
     async fn call(&self, call: IncomingCall) -> Result<Bytes, Rejection> {
         let (method, mut body) = (call.method, call.body);
-        self.admit(&mut body, false).await?;
-        let stopped = |error: &dyn std::fmt::Display| Rejection::Refused(error.to_string());
+        let sender = self.admit(&mut body, false).await?;
+        let refused = |error: &dyn std::fmt::Display| Rejection::Refused(error.to_string());
         match method {
             method::VOTE | method::PRE_VOTE => {
                 let mut request = decode::<WireVoteRequest>(&body)?;
                 if let Some(from) = self.votes_from {
                     tokio::time::sleep_until(from).await;
                 }
-                self.check_vote(method, &request)?;
-                // Entries that can never be committed are no reason to refuse a candidate that has the committed ones.
                 let gate = &self.network.gate;
-                if gate.contradicted_commit().is_some() {
+                // openraft would respond to this before it responds to the vote, and the candidate would start again.
+                if method == method::PRE_VOTE && gate.log.is_waiting_for_disk() {
+                    return Err(refused(&"this server is saving a vote"));
+                }
+                let vote = Message::Vote {
+                    term: (method == method::VOTE).then_some(request.vote.term),
+                    last: request.last_log_id,
+                };
+                if gate.admit_from(sender.id, vote).map_err(|e| refused(&e))? == Pass::AsUpToDate {
                     request.last_log_id = request.last_log_id.max(gate.log.last().map(Into::into));
                 }
                 let request = request.for_voter(self.raft.metrics().borrow_watched().vote);
@@ -453,7 +471,7 @@ impl Service {
                 } else {
                     self.raft.pre_vote(request).await
                 };
-                let response = response.map_err(|e| stopped(&e))?;
+                let response = response.map_err(|e| refused(&e))?;
                 Ok(answer(&Admission::Admitted(WireVoteResponse::from(
                     response,
                 ))))
@@ -467,7 +485,7 @@ impl Service {
                     .raft
                     .handle_transfer_leader(request)
                     .await
-                    .map_err(|e| stopped(&e))?;
+                    .map_err(|e| refused(&e))?;
                 Ok(answer(&Admission::Admitted(
                     result.map_err(|e| e.to_string()),
                 )))
@@ -529,7 +547,7 @@ impl IncomingSnapshot {
 
 /// Waits up to [`FULL_DISK_WAIT`] for disk space and returns whether there is any. Heartbeats have their own
 /// connections and continue, so that a follower with a full disk does not start an election.
-async fn may_append(disk_space: &mut watch::Receiver<DiskSpace>) -> bool {
+async fn wait_for_space(disk_space: &mut watch::Receiver<DiskSpace>) -> bool {
     let is_enough = |space: &DiskSpace| space.lacking().is_none();
     let waited = tokio::time::timeout(FULL_DISK_WAIT, disk_space.wait_for(is_enough)).await;
     waited.is_ok()

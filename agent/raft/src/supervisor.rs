@@ -11,9 +11,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::TypeConfig;
+use super::admission::Message;
 use super::consensus::SILENCE_MAX;
 use super::contacts::Quorum;
 use super::election::{self, Candidacy, ElectionBackoff, Leadership, StepDown};
+use super::epochs::Epochs;
 use super::greeting::Greeter;
 use super::lease::{Lease, leads_with_own_entry, quorum};
 use super::log::{DiskSpace, LogReader};
@@ -80,7 +82,7 @@ impl Supervisor {
 
     fn record_progress(&self, now: Instant) {
         let (last, synced) = (self.log.last(), self.log.sync_progress());
-        let known = self.network.gate.epochs.lock().last_committed();
+        let known = self.network.gate.epochs.read(Epochs::last_committed);
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let index = |id: Option<LogId>| id.map(|id| id.index);
@@ -125,8 +127,7 @@ impl Supervisor {
     }
 
     fn candidacy(&self) -> Candidacy {
-        let last = self.log.last().map(Into::into);
-        let is_eligible = self.network.gate.check_own_candidacy(last).is_ok();
+        let is_eligible = self.network.gate.admit(Message::Campaign).is_ok();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let mut voters = metrics.membership_config.voter_ids();
@@ -152,7 +153,7 @@ impl Supervisor {
             status.has_quorum_of_successors()
         };
         let leadership = Leadership {
-            is_superseded: self.network.gate.is_superseded(term),
+            is_superseded: self.network.gate.admit(Message::Lead { term }).is_err(),
             transfer_time: self.lease.waived_at(term).map(|at| now - at),
             stall_time: stall
                 .filter(|_| can_others_commit())

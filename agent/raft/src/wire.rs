@@ -11,11 +11,11 @@ use openraft::raft::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::admission::Hello;
 use super::codec::{
     Error, WireLogId, WireSnapshotMeta, WireVote, decode, decode_entry, decode_entry_shared,
     encode, encode_entry,
 };
+use super::epochs::{Epochs, Incarnation};
 use super::types::Vote;
 use super::{Payload, RaftId, TypeConfig};
 use crate::transport::put_frame_start;
@@ -56,6 +56,13 @@ impl Route {
             to: bytes.get_u64_le(),
         })
     }
+}
+
+/// What a server says about itself before anything else.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Hello {
+    pub(super) incarnation: Incarnation,
+    pub(super) epochs: Epochs,
 }
 
 /// Appends a hello to `out`, preceded by its length (`u32`). It follows the [`Route`].

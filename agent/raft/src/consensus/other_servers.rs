@@ -8,7 +8,9 @@ use uuid::Uuid;
 
 use super::Consensus;
 use crate::RaftId;
-use crate::admission::{Divergence, Ineligible};
+use crate::admission::{Ineligible, Message, Refusal};
+use crate::epochs::Epochs;
+use crate::gate::Divergence;
 
 impl Consensus {
     /// The servers with another history that this one is in contact with.
@@ -23,8 +25,10 @@ impl Consensus {
 
     /// Why this server would not ask for votes now, if so.
     pub fn ineligible(&self) -> Option<Ineligible> {
-        let last = self.reader.last().map(Into::into);
-        self.network.gate.check_own_candidacy(last).err()
+        match self.network.gate.admit(Message::Campaign) {
+            Err(Refusal::Ineligible(why)) => Some(why),
+            _ => None,
+        }
     }
 
     /// Tells Raft that every remembered member and every address of `retry_join` has been tried. A server that starts
@@ -35,7 +39,7 @@ impl Consensus {
 
     /// The last index that any server of this history is known to have committed; 0 for none.
     pub fn known_commit_index(&self) -> u64 {
-        let last = self.network.gate.epochs.lock().last_committed();
+        let last = self.network.gate.epochs.read(Epochs::last_committed);
         last.map_or(0, |id| id.index)
     }
 
@@ -52,7 +56,7 @@ impl Consensus {
 
     /// The other cluster whose snapshot this one restored last.
     pub fn restored_from(&self) -> Option<Uuid> {
-        self.network.gate.epochs.lock().restored_from()
+        self.network.gate.epochs.read(Epochs::restored_from)
     }
 
     /// Watches for changes of the history, among them those of [`Self::restored_from`].

@@ -4,7 +4,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use super::{Epochs, Fork};
+use super::Epochs;
+use crate::admission::Knowledge;
 use crate::blocking::run_blocking;
 use crate::types::LogId;
 use agent_env::{Disk, write_atomic};
@@ -41,11 +42,11 @@ pub struct Error {
     source: io::Error,
 }
 
-/// The epochs of this server.
+/// The epochs of this server, and the rest of its [`Knowledge`], which is not saved.
 pub(crate) struct EpochStore {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    epochs: Mutex<Epochs>,
+    knowledge: Mutex<Knowledge>,
     /// Notified of changes that must be saved.
     changed: watch::Sender<()>,
 }
@@ -68,21 +69,30 @@ impl EpochStore {
         Ok(Self {
             disk,
             path,
-            epochs: Mutex::new(epochs),
+            knowledge: Mutex::new(Knowledge {
+                epochs,
+                ..Knowledge::default()
+            }),
             changed: watch::Sender::new(()),
         })
     }
 
-    /// The current list.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Epochs> {
-        self.epochs.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Reads the current list.
+    pub(crate) fn read<T>(&self, view: impl FnOnce(&Epochs) -> T) -> T {
+        self.change(|knowledge| view(&knowledge.epochs))
     }
 
-    /// Changes the list. `edit` returns whether the file must be written.
-    pub(crate) fn change(&self, edit: impl FnOnce(&mut Epochs) -> bool) {
-        if edit(&mut self.lock()) {
+    /// Runs `edit` under the lock, and has the file written if it sets [`Knowledge::must_save`].
+    pub(crate) fn change<T>(&self, edit: impl FnOnce(&mut Knowledge) -> T) -> T {
+        let mut own = self
+            .knowledge
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let result = edit(&mut own);
+        if std::mem::take(&mut own.must_save) {
             self.changed.send_replace(());
         }
+        result
     }
 
     /// Watches for changes other than more entries of a known term.
@@ -92,46 +102,22 @@ impl EpochStore {
 
     /// Records that the state machine has applied `entry`, which follows `previous`.
     pub(crate) fn record_applied(&self, previous: Option<LogId>, entry: LogId) {
-        self.change(|epochs| {
-            // A recovered server may have applied entries that were never committed. They become part of the history
-            // only if the next leader builds on them.
-            if epochs.is_recovering() && entry.leader_id.term < epochs.recovery_term() {
-                return false;
-            }
-            if let Some(previous) = previous.filter(|id| id.leader_id != entry.leader_id) {
-                epochs.record_committed(previous.into());
-            }
-            epochs.record_committed(entry.into())
-        });
+        self.change(|own| own.record_applied(previous.map(Into::into), entry.into()));
     }
 
     /// Records that the entry at `index` has restored a snapshot of another cluster.
     pub(crate) fn record_restore(&self, index: u64, cluster: Uuid) {
-        self.change(|epochs| {
-            epochs.record_restore(index, cluster);
-            true
+        self.change(|own| {
+            own.epochs.record_restore(index, cluster);
+            own.must_save = true;
         });
-    }
-
-    /// Adds what another server knows.
-    ///
-    /// # Errors
-    /// That server has another history. Nothing has changed then.
-    pub(crate) fn merge(&self, theirs: &Epochs) -> Result<(), Fork> {
-        let mut own = self.lock();
-        let merged = own.merged(theirs)?;
-        if merged.differs_in_substance(&own) {
-            self.changed.send_replace(());
-        }
-        *own = merged;
-        Ok(())
     }
 
     /// Writes the file.
     pub(crate) fn save(&self) -> io::Result<()> {
         let content = Content {
             version: VERSION,
-            epochs: self.lock().clone(),
+            epochs: self.read(Epochs::clone),
         };
         write_atomic(&*self.disk, &self.path, &serde_json::to_vec(&content)?)
     }
@@ -139,11 +125,11 @@ impl EpochStore {
     /// Writes the file after every change that `changes` reports, and when commits have ended: the log records a commit
     /// only with the next entry.
     pub(crate) async fn keep_saved(self: Arc<Self>, mut changes: watch::Receiver<()>) {
-        let mut saved = self.lock().last_committed();
+        let mut saved = self.read(Epochs::last_committed);
         loop {
-            let before = self.lock().last_committed();
+            let before = self.read(Epochs::last_committed);
             let has_changed = timeout(PAUSE, changes.changed()).await.is_ok();
-            let committed = self.lock().last_committed();
+            let committed = self.read(Epochs::last_committed);
             if !has_changed && (committed != before || committed == saved) {
                 continue;
             }

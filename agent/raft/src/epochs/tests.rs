@@ -61,7 +61,7 @@ fn an_entry_in_the_place_of_a_committed_one_is_a_fork() {
 fn a_recovery_gives_up_what_the_log_lacks() {
     let old_voter = epochs(&[(1, 11, 1, 90), (2, 22, 91, 99)]);
     let mut recovered = old_voter.clone();
-    recovered.record_recovery(id(1, 80), 1002);
+    recovered.record_recovery(id(1, 80), |_| None, 1002);
     assert_eq!(recovered.last_committed(), Some(id(1, 80)));
     assert!(recovered.is_recovering());
     let behind = epochs(&[(1, 11, 1, 70)]);
@@ -71,6 +71,27 @@ fn a_recovery_gives_up_what_the_log_lacks() {
     assert!(!recovered.is_recovering());
     assert_eq!(behind.merged(&recovered).unwrap().recovery_term(), 1002);
     assert_fork(&old_voter, &recovered, Fork::Entries(81));
+}
+
+#[test]
+fn a_recovery_gives_up_commits_in_whose_place_the_log_has_other_entries() {
+    let mut recovered = epochs(&[(1, 11, 1, 90)]);
+    recovered.record_recovery(id(2, 95), |index| Some(1 + u64::from(index > 80)), 1002);
+    assert_eq!(recovered.last_committed(), Some(id(1, 80)));
+}
+
+#[test]
+fn a_recovery_elsewhere_leaves_no_trace_in_a_cluster_that_goes_on() {
+    let running = epochs(&[(1, 11, 1, 90)]);
+    let mut recovered = running.clone();
+    recovered.record_recovery(id(1, 90), |_| None, 1001);
+    recovered.record_leader(1002, 99);
+    assert_eq!(running.merged(&recovered).as_ref(), Ok(&running));
+
+    recovered.record_committed(id(1002, 91));
+    let mut running = running.merged(&recovered).unwrap();
+    running.record_committed(id(1, 91));
+    assert_eq!(running, epochs(&[(1, 11, 1, 91)]));
 }
 
 #[test]

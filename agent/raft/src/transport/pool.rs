@@ -359,8 +359,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn dead_server_is_connected_to_less_than_ten_times_a_second_however_many_calls_there_are()
     {
-        // A server that closes the connection is tried with both versions.
-        for (server, connections) in [(Server::Down, 1), (Server::Refusing, 2)] {
+        for server in [Server::Down, Server::Refusing] {
             let (pool, net) = pool_with(server, ms(0));
             let call = async || pool.call(ADDRESS, 0, empty, ms(1000)).await;
             let started = Instant::now();
@@ -372,7 +371,7 @@ mod tests {
             assert!((2..10).contains(&attempts), "{server:?}: {attempts}");
             pool.expect_back(ADDRESS);
             call().await.unwrap_err();
-            assert_eq!(net.attempts(), attempts + connections);
+            assert_eq!(net.attempts(), attempts + 1);
         }
     }
 

@@ -1,0 +1,257 @@
+//! Applies the rules of `admission` on a running server. Also records which process holds each Raft id, and which servers
+//! have another history (safety rules 8 and 9). Its two locks are never held together.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::RaftId;
+use super::admission::{Log, Message, Refusal, Verdict};
+use super::epochs::store::EpochStore;
+use super::epochs::{Epochs, Fork, Incarnation};
+use super::log::LogReader;
+use super::wire::Hello;
+
+/// How long a divergence is reported after it was last seen: several rounds of greetings.
+const DIVERGENCE_RETENTION: Duration = Duration::from_secs(15);
+
+/// A server with this cluster's id and another history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Divergence {
+    /// Its Raft id.
+    pub id: RaftId,
+    /// Whether it is another process than the one that this server knows under that id.
+    pub is_copy: bool,
+    /// The evidence.
+    pub fork: Fork,
+}
+
+/// The process that answered at the address of a Raft id.
+struct Holder {
+    incarnation: Incarnation,
+    address: SocketAddr,
+    /// Cancelled when another process takes its place, or its history turns out to differ.
+    replaced: CancellationToken,
+}
+
+#[derive(Default)]
+struct Others {
+    holders: BTreeMap<RaftId, Holder>,
+    /// By Raft id, and whether the process is a copy.
+    divergences: BTreeMap<(RaftId, bool), (Fork, Instant)>,
+}
+
+/// What this server knows about the other servers' processes and histories.
+pub(super) struct Gate {
+    incarnation: Incarnation,
+    pub(super) epochs: Arc<EpochStore>,
+    pub(super) log: LogReader,
+    others: Mutex<Others>,
+}
+
+impl Gate {
+    pub(super) fn new(incarnation: Incarnation, epochs: Arc<EpochStore>, log: LogReader) -> Self {
+        Self {
+            incarnation,
+            epochs,
+            log,
+            others: Mutex::default(),
+        }
+    }
+
+    /// This server's hello.
+    pub(super) fn hello(&self) -> Hello {
+        Hello {
+            incarnation: self.incarnation,
+            epochs: self.epochs.read(Epochs::clone),
+        }
+    }
+
+    /// Records the process that has answered at `address`, where this server knows `id`.
+    pub(super) fn set_holder(&self, id: RaftId, address: SocketAddr, incarnation: Incarnation) {
+        let holders = &mut self.lock().holders;
+        if let Some(known) = holders.get_mut(&id)
+            && known.incarnation == incarnation
+        {
+            known.address = address;
+            return;
+        }
+        let holder = Holder {
+            incarnation,
+            address,
+            replaced: CancellationToken::new(),
+        };
+        if let Some(former) = holders.insert(id, holder) {
+            former.replaced.cancel();
+        }
+    }
+
+    /// If this process is the one that answered for `id` at `address`: a token that is cancelled when it no longer is.
+    pub(super) fn holds(
+        &self,
+        id: RaftId,
+        address: SocketAddr,
+        incarnation: Incarnation,
+    ) -> Option<CancellationToken> {
+        let others = self.lock();
+        let holder = others.holders.get(&id)?;
+        let is_same = (holder.address, holder.incarnation) == (address, incarnation);
+        is_same.then(|| holder.replaced.clone())
+    }
+
+    /// Decides on a step of this server.
+    pub(super) fn admit(&self, message: Message<'_>) -> Verdict {
+        self.epochs.change(|knowledge| {
+            let committed = knowledge.epochs.last_committed();
+            let log = Log {
+                last: self.log.last().map(Into::into),
+                term_at_commit: committed.and_then(|id| self.log.term_at(id.index)),
+            };
+            knowledge.admit(log, message, Instant::now())
+        })
+    }
+
+    /// Decides on a message of the holder of `id`, and records a fork.
+    pub(super) fn admit_from(&self, id: RaftId, message: Message<'_>) -> Verdict {
+        let verdict = self.admit(message);
+        if let Err(Refusal::Fork(fork)) = verdict {
+            let mut others = self.lock();
+            others.record(id, false, fork);
+            // Heartbeats name no entry that differs, and would go on for as long as their connection.
+            if let Some(holder) = others.holders.get_mut(&id) {
+                std::mem::take(&mut holder.replaced).cancel();
+            }
+        }
+        verdict
+    }
+
+    /// Compares the history with that of a process which is not known to hold `id`. Learns nothing from it.
+    pub(super) fn compare(&self, id: RaftId, hello: &Hello) {
+        let merged = self.epochs.read(|own| own.merged(&hello.epochs));
+        let mut others = self.lock();
+        if let (Err(fork), Some(holder)) = (merged, others.holders.get(&id)) {
+            let is_copy = holder.incarnation != hello.incarnation;
+            others.record(id, is_copy, fork);
+        }
+    }
+
+    /// Records that the process with `id` at a second address has another history, if it has.
+    pub(super) fn compare_copy(&self, id: RaftId, theirs: &Epochs) {
+        if let Err(fork) = self.epochs.read(|own| own.merged(theirs)) {
+            self.lock().record(id, true, fork);
+        }
+    }
+
+    /// Records that this server leads `term`.
+    pub(super) fn record_own_leadership(&self, term: u64) {
+        let known = self.epochs.change(|own| {
+            let known = own.epochs.leader_of(term);
+            own.record_leader(term, self.incarnation, Instant::now());
+            known
+        });
+        // This log now has other entries under that leader's log ids. Only a new hello shows the fork.
+        if known.is_some_and(|leader| leader != self.incarnation) {
+            for holder in self.lock().holders.values_mut() {
+                std::mem::take(&mut holder.replaced).cancel();
+            }
+        }
+    }
+
+    /// For how long this server has been the leader of `term`, with its present configuration.
+    pub(super) fn leadership_time(&self, term: u64) -> Option<Duration> {
+        self.epochs.change(|own| {
+            let leads = own.epochs.leader_of(term) == Some(self.incarnation);
+            Some(own.had_leader.filter(|_| leads)?.elapsed())
+        })
+    }
+
+    /// The servers with another history that this one is in contact with.
+    pub(super) fn divergences(&self) -> Vec<Divergence> {
+        let divergences = &mut self.lock().divergences;
+        divergences.retain(|_, (_, seen)| seen.elapsed() < DIVERGENCE_RETENTION);
+        let all = divergences.iter();
+        all.map(|(&(id, is_copy), &(fork, _))| Divergence { id, is_copy, fork })
+            .collect()
+    }
+
+    /// Whether the process at `address` can be the one that leads `term` in this server's history.
+    pub(super) fn may_lead(&self, id: RaftId, address: SocketAddr, term: u64) -> bool {
+        let leader = self.epochs.read(|own| own.leader_of(term));
+        let holder = self
+            .lock()
+            .holders
+            .get(&id)
+            .map(|holder| (holder.address, holder.incarnation));
+        let is_other = holder
+            .zip(leader)
+            .is_some_and(|(holder, leader)| holder != (address, leader));
+        !is_other && !self.has_diverged(id)
+    }
+
+    /// Whether the holder of `id` is among [`Self::divergences`].
+    fn has_diverged(&self, id: RaftId) -> bool {
+        let found = self.lock().divergences.get(&(id, false)).copied();
+        found.is_some_and(|(_, seen)| seen.elapsed() < DIVERGENCE_RETENTION)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Others> {
+        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Others {
+    fn record(&mut self, id: RaftId, is_copy: bool, fork: Fork) {
+        let seen = (fork, Instant::now());
+        self.divergences.insert((id, is_copy), seen);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::WireLogId;
+    use crate::log::LogStore;
+    use agent_env::MemoryDisk;
+
+    #[tokio::test]
+    async fn connections_of_a_server_end_when_its_history_turns_out_to_differ() {
+        let disk = Arc::new(MemoryDisk::new());
+        let epochs = EpochStore::open(disk.clone(), "/".as_ref(), false).unwrap();
+        let log = LogStore::open(disk, "/wal".as_ref(), Default::default()).unwrap();
+        let (gate, address) = (
+            Gate::new(1, Arc::new(epochs), log.reader()),
+            ([127, 0, 0, 2], 8300).into(),
+        );
+        let hello_with_leader = |leader| {
+            let mut epochs = Epochs::default();
+            epochs.record_leader(2, leader);
+            epochs.record_committed(WireLogId { term: 2, index: 9 });
+            gate.admit_from(
+                7,
+                Message::Hello {
+                    from: 7,
+                    is_peer: true,
+                    epochs: &epochs,
+                },
+            )
+            .err()
+        };
+        gate.set_holder(7, address, 70);
+        let connection = gate.holds(7, address, 70).unwrap();
+        assert_eq!(hello_with_leader(1), None);
+        assert!(!connection.is_cancelled());
+        assert_eq!(hello_with_leader(70), Some(Refusal::Fork(Fork::Leaders(2))));
+        assert!(connection.is_cancelled());
+
+        let connection = gate.holds(7, address, 70).unwrap();
+        gate.record_own_leadership(2);
+        assert!(!connection.is_cancelled());
+        gate.epochs.change(|own| own.epochs.record_leader(3, 70));
+        gate.record_own_leadership(3);
+        assert!(connection.is_cancelled());
+    }
+}
