@@ -56,6 +56,8 @@ fn each_command_names_what_it_leaves_out() {
         (APP, "kv export", 0, "ACLs hide"),
         (APP, &restore("copy"), 3, "ACLs hide"),
         (ROOT, &restore("typo/"), 0, "has no key"),
+        (ROOT, &restore("pg//"), 0, "has no key"),
+        (ROOT, "kv get pg/config", 0, "x"),
         (ROOT, "kv undo long", 2, "xold"),
         (ROOT, "kv delete -recurse pg/", 0, ""),
         (ROOT, "kv undo -recurse -yes pg/", 3, "them: pg/delete\n"),

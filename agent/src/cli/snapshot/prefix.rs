@@ -85,14 +85,12 @@ async fn compare(
         .await
         .map_err(Failure::because(failed))?;
     let mut pairs: BTreeMap<String, [Option<KvEntry>; 2]> = BTreeMap::new();
-    let earlier = saved
-        .kv_entries()
-        .filter(|entry| entry.key().starts_with(prefix));
-    for (side, entry) in current
+    let sides = current
         .into_iter()
         .map(|one| (0, one))
-        .chain(earlier.map(|one| (1, one)))
-    {
+        .chain(saved.kv_entries().map(|one| (1, one)));
+    // The current keys need the filter, too: a read of `a//` that finds nothing returns those of `a/`.
+    for (side, entry) in sides.filter(|(_, entry)| entry.key().starts_with(prefix)) {
         let pair = pairs.entry(entry.key().to_owned()).or_default();
         pair[side] = Some(entry);
     }
