@@ -121,6 +121,8 @@ enum AcquireError {
     Foreign(String),
     #[error("failed to make contender entry: {0} is locked by another session")]
     Contender(String),
+    #[error("the session has ended, or its contender key was deleted: run the command again")]
+    SessionEnded,
 }
 
 impl Guard {

@@ -61,6 +61,10 @@ impl Semaphore {
         loop {
             let (pairs, next) = until(deadline.filter(|_| index > 0), self.look(index)).await??;
             index = next;
+            // The others would not count this holder.
+            if !is_contender(&pairs, &self.session) {
+                return Err(AcquireError::SessionEnded);
+            }
             let (mut holders, modified) = self.holders(&pairs)?;
             if holders.limit != self.limit {
                 return Err(AcquireError::Limit {
@@ -134,11 +138,9 @@ impl Semaphore {
         }
         let mut holders: Holders =
             serde_json::from_slice(&pair.value).map_err(|_| AcquireError::Foreign(key))?;
-        let alive = |session: &str| {
-            let mut pairs = pairs.iter();
-            pairs.any(|pair| pair.session.as_deref() == Some(session))
-        };
-        holders.holders.retain(|session, _| alive(session));
+        holders
+            .holders
+            .retain(|session, _| is_contender(pairs, session));
         Ok((holders, pair.modify_index))
     }
 
@@ -178,6 +180,12 @@ impl Semaphore {
         let path = format!("/v1/session/destroy/{}", self.session);
         let _ = self.client.put(&path, Bytes::new()).await;
     }
+}
+
+fn is_contender(pairs: &[KvPair], session: &str) -> bool {
+    pairs
+        .iter()
+        .any(|pair| pair.session.as_deref() == Some(session))
 }
 
 #[cfg(test)]
@@ -224,5 +232,19 @@ mod tests {
             let refused = semaphore().holders(&[pair]);
             assert!(matches!(refused, Err(AcquireError::Foreign(_))));
         }
+    }
+
+    #[tokio::test]
+    async fn a_contender_whose_session_has_ended_takes_no_slot() {
+        let server =
+            agent_testing::ScriptedServer::start(&[(200, "true"), (404, ""), (200, "true")]).await;
+        let client = Client::new(&server.address).unwrap();
+        let acquired = Semaphore {
+            client,
+            ..semaphore()
+        }
+        .acquire(None)
+        .await;
+        assert!(matches!(acquired, Err(AcquireError::SessionEnded)));
     }
 }
