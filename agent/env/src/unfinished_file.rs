@@ -29,8 +29,18 @@ impl UnfinishedFile {
     /// Creates an empty file. Blocks while another process writes it.
     ///
     /// # Errors
-    /// The operating system's.
+    /// The operating system's, and if `target` is a directory, a device or a pipe, which the file must not replace.
     pub fn create(target: &Path) -> io::Result<Self> {
+        // The link /dev/stdout leads to a regular file if the output is redirected.
+        if fs::metadata(target).is_ok_and(|found| !found.is_file())
+            || fs::read_link(target).is_ok_and(|to| to.starts_with("/proc/self/fd"))
+        {
+            let text = format!(
+                "{} is not a regular file: give the path of one",
+                target.display()
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
         let name = Self::name(target);
         let mut options = fs::File::options();
         options.write(true).create(true).truncate(false).mode(0o600);
@@ -115,5 +125,29 @@ mod tests {
         drop(given_up);
         assert_eq!(fs::read(&path).unwrap(), b"second");
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn only_a_regular_file_or_a_link_to_one_is_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        let file = fs::File::create(path("file")).unwrap();
+        let descriptor = std::os::fd::AsRawFd::as_raw_fd(&file);
+        for (name, to, is_replaced) in [
+            ("latest", "file", true),
+            ("directory", ".", false),
+            (
+                "stdout",
+                format!("/proc/self/fd/{descriptor}").as_str(),
+                false,
+            ),
+        ] {
+            std::os::unix::fs::symlink(to, path(name)).unwrap();
+            assert_eq!(
+                UnfinishedFile::create(&path(name)).is_ok(),
+                is_replaced,
+                "{name}"
+            );
+        }
     }
 }
