@@ -253,8 +253,9 @@ impl Node {
             Request::Proxies { .. } => node.proxy_status().await.map(Answer::Proxies),
             Request::Traffic { .. } => node.traffic(true).await.map(Box::new).map(Answer::Traffic),
             Request::Fire(event) => node.fire(event).await.map(|()| Answer::Done),
+            // Fetched before it gets a slot, so that a silent datacenter blocks no backup of this one.
             Request::Save { stale } => match node.save(stale).await {
-                Ok(saved) => self.hold_snapshot(saved),
+                Ok(saved) => self.hold_snapshot(std::future::ready(Ok(saved))).await,
                 Err(error) => Err(error),
             },
             request @ (Request::RemovePeer(_)

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::Instant;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
 use crate::leader::peers::server_addr;
@@ -28,6 +29,9 @@ const HELD_MAX: usize = 2;
 /// Time without a request after which a snapshot is dropped.
 const HOLD_TIME: Duration = Duration::from_secs(60);
 
+/// Longest wait for one of the [`HELD_MAX`] slots. It outlasts an abandoned snapshot.
+const SLOT_WAIT_MAX: Duration = Duration::from_secs(120);
+
 /// A snapshot: the encoded state as of one index.
 #[derive(Debug, Clone)]
 pub struct Snapshot {
@@ -37,34 +41,75 @@ pub struct Snapshot {
     pub pieces: Vec<Bytes>,
 }
 
-/// Snapshots that other nodes are fetching, by id.
-#[derive(Debug, Default)]
-pub(in crate::node) struct HeldSnapshots(Mutex<BTreeMap<Uuid, (Instant, Vec<Bytes>)>>);
+/// Snapshots that other nodes are fetching.
+#[derive(Debug, Clone)]
+pub(in crate::node) struct HeldSnapshots {
+    by_id: Arc<Mutex<BTreeMap<Uuid, Held>>>,
+    slots: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+struct Held {
+    pieces: Vec<Bytes>,
+    expiry: Instant,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl Default for HeldSnapshots {
+    fn default() -> Self {
+        Self {
+            by_id: Arc::default(),
+            slots: Arc::new(Semaphore::new(HELD_MAX)),
+        }
+    }
+}
 
 impl HeldSnapshots {
-    /// Adds a snapshot; false when there are too many.
-    fn add(&self, id: Uuid, pieces: Vec<Bytes>) -> bool {
-        let now = Instant::now();
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        held.retain(|_, (used, _)| now.duration_since(*used) < HOLD_TIME);
-        if held.len() >= HELD_MAX {
-            return false;
-        }
-        held.insert(id, (now, pieces));
-        true
+    /// Waits until there is room for another snapshot.
+    async fn slot(&self) -> Result<OwnedSemaphorePermit, Error> {
+        let slot = timeout(SLOT_WAIT_MAX, self.slots.clone().acquire_owned()).await;
+        slot.ok().and_then(Result::ok).ok_or(Error::Busy)
     }
 
-    /// One piece; the last one ends it.
+    /// Holds a snapshot until it is fetched or abandoned.
+    fn add(&self, id: Uuid, pieces: Vec<Bytes>, slot: OwnedSemaphorePermit) {
+        let expiry = Instant::now() + HOLD_TIME;
+        self.lock().insert(
+            id,
+            Held {
+                pieces,
+                expiry,
+                _slot: slot,
+            },
+        );
+        let all = self.clone();
+        tokio::spawn(async move {
+            while let Some(expiry) = all.expiry(id).filter(|expiry| *expiry > Instant::now()) {
+                sleep_until(expiry).await;
+            }
+            all.lock().remove(&id);
+        });
+    }
+
+    fn expiry(&self, id: Uuid) -> Option<Instant> {
+        self.lock().get(&id).map(|held| held.expiry)
+    }
+
+    /// One piece. The snapshot is dropped with the last one.
     fn piece(&self, id: Uuid, number: u32) -> Option<Bytes> {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (used, pieces) = held.get_mut(&id)?;
-        *used = Instant::now();
+        let mut all = self.lock();
+        let held = all.get_mut(&id)?;
+        held.expiry = Instant::now() + HOLD_TIME;
         let number = usize::try_from(number).ok()?;
-        let piece = pieces.get(number)?.clone();
-        if number + 1 == pieces.len() {
-            held.remove(&id);
+        let piece = held.pieces.get(number)?.clone();
+        if number + 1 == held.pieces.len() {
+            all.remove(&id);
         }
         Some(piece)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Uuid, Held>> {
+        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -158,10 +203,7 @@ impl Node {
         Response(match request {
             Request::Save { stale } if !stale && !server.leads() => Err(Error::NoLeader),
             Request::Save { stale: true } if !server.has_state() => Err(Error::NoLeader),
-            Request::Save { stale } => {
-                let frozen = server.take_snapshot(self, !stale).await;
-                frozen.and_then(|saved| self.hold_snapshot(saved))
-            }
+            Request::Save { stale } => self.hold_snapshot(server.take_snapshot(self, !stale)).await,
             Request::SnapshotPiece { id, number } => {
                 match server.held_snapshots.piece(*id, *number) {
                     Some(piece) => Ok(Answer::Bytes(piece)),
@@ -173,21 +215,27 @@ impl Node {
             _ => Err(Error::Refused("not a snapshot request".to_owned())),
         })
     }
-}
 
-impl Node {
-    /// Holds a snapshot until the node that asked for it has fetched it.
-    pub(in crate::node) fn hold_snapshot(&self, saved: Snapshot) -> Result<Answer, Error> {
+    /// Takes a snapshot when there is room for it, and holds it for the node that asked.
+    pub(in crate::node) async fn hold_snapshot(
+        &self,
+        take: impl Future<Output = Result<Snapshot, Error>>,
+    ) -> Result<Answer, Error> {
+        let held = &self
+            .inner
+            .server
+            .as_ref()
+            .ok_or(Error::NoLeader)?
+            .held_snapshots;
+        let slot = held.slot().await?;
+        let saved = take.await?;
         let id = self.inner.env.random.uuid();
         let Ok(pieces) = u32::try_from(saved.pieces.len()) else {
             return Err(Error::Refused(
                 "the snapshot has too many pieces".to_owned(),
             ));
         };
-        let server = self.inner.server.as_ref();
-        if !server.is_some_and(|server| server.held_snapshots.add(id, saved.pieces)) {
-            return Err(Error::Busy);
-        }
+        held.add(id, saved.pieces, slot);
         let about = saved.about;
         Ok(Answer::Saved { id, about, pieces })
     }
@@ -225,5 +273,25 @@ impl Server {
         let now = node.inner.env.clock.unix_ms();
         let about = About::new(term, index, now, size);
         Ok(Snapshot { about, pieces })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_save_waits_until_another_is_fetched_or_abandoned() {
+        let (held, start) = (HeldSnapshots::default(), Instant::now());
+        let [a, b, c] = [1, 2, 3].map(Uuid::from_u128);
+        for id in [a, b] {
+            held.add(id, vec![Bytes::new(); 2], held.slot().await.unwrap());
+        }
+        assert!(timeout(HOLD_TIME / 2, held.slot()).await.is_err());
+        assert!(held.piece(b, 0).is_some());
+        held.add(c, vec![Bytes::new()], held.slot().await.unwrap());
+        assert!(held.piece(a, 0).is_none() && held.piece(b, 1).is_some());
+        assert!(held.slot().await.is_ok());
+        assert_eq!(start.elapsed().as_secs(), HOLD_TIME.as_secs());
     }
 }
