@@ -26,13 +26,51 @@ pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {
     differs && takes_changes(state)
 }
 
-/// Whether a server has the revision that is on trial, and does not respond with it. No other one gets it then.
+/// Whether a server has the revision that is on trial, and does not work with it. No other one gets it then.
 pub(super) fn awaits_trial(state: &ClusterState<'_>) -> bool {
-    let tries = |slot: &Slot| {
-        let agent = state.server(slot);
-        agent.is_silent() && agent.lost().is_none() && !outdated(state, slot)
+    let responds = |slot: &&Slot| {
+        state.votes(slot)
+            && state
+                .server(slot)
+                .cluster()
+                .is_some_and(|id| Some(id) == state.cluster)
     };
-    state.observed.rollout.servers_on_trial && state.desired.wanted().iter().any(tries)
+    // Without a majority no revision becomes ready, and this one may be the remedy for the others.
+    let has_majority = state.slots().iter().filter(responds).count() * 2 > state.voters();
+    let fails = |slot: &Slot| {
+        let agent = state.server(slot);
+        if agent.answers.is_some() {
+            has_majority && (!state.caught_up(slot) || is_unready_by_change(state, slot))
+        } else {
+            agent.is_silent() && agent.lost().is_none()
+        }
+    };
+    let mut wanted = state.desired.wanted().iter();
+    state.observed.rollout.servers_on_trial
+        && wanted.any(|slot| !outdated(state, slot) && fails(slot))
+}
+
+fn is_unready(state: &ClusterState<'_>, slot: &Slot) -> bool {
+    state
+        .server(slot)
+        .running()
+        .is_some_and(|running| running.unready)
+}
+
+/// Whether the server's pod is not ready, although it has had the time to start.
+fn stays_unready(state: &ClusterState<'_>, slot: &Slot) -> bool {
+    let running = state.server(slot).running();
+    running.is_some_and(|running| running.unready && running.uptime() >= SILENCE_MAX)
+}
+
+/// Whether the server's pod is not ready with the wanted revision, while a former revision works in another pod.
+fn is_unready_by_change(state: &ClusterState<'_>, slot: &Slot) -> bool {
+    let works = |other: &Slot| {
+        outdated(state, other)
+            && state.server(other).answers.is_some()
+            && !stays_unready(state, other)
+    };
+    !outdated(state, slot) && is_unready(state, slot) && state.desired.wanted().iter().any(works)
 }
 
 /// Replaces a server that a reverted change keeps out of the cluster, although it runs.
@@ -191,25 +229,13 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     }
     let leader = state.leader();
     let is_on_trial = state.observed.rollout.servers_on_trial;
-    let is_unready = |slot: &Slot| {
-        state
-            .server(slot)
-            .running()
-            .is_some_and(|running| running.unready)
-    };
     // A server that counts as down uses up the disruption budget, so it comes first, even if it leads.
-    // In a trial not one that has only just started.
-    let is_new = |slot: &Slot| {
-        state
-            .server(slot)
-            .running()
-            .is_some_and(|running| running.uptime() < SILENCE_MAX)
-    };
     let order = |slot: &&Slot| {
-        (
-            !is_unready(slot) || (is_on_trial && is_new(slot)),
-            *slot == leader.slot && !is_on_trial,
-        )
+        if is_on_trial {
+            (!stays_unready(state, slot), false)
+        } else {
+            (!is_unready(state, slot), *slot == leader.slot)
+        }
     };
     let all = state.desired.wanted().iter().rev();
     let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order)?;
@@ -221,10 +247,7 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
         Err(why) => return Some(Step::Wait(Waiting::Unsafe(why))),
     };
     let mut wanted = state.desired.wanted().iter();
-    if let Some(first) =
-        wanted.find(|slot| is_on_trial && !outdated(state, slot) && is_unready(slot))
-        && !is_unready(slot)
-    {
+    if let Some(first) = wanted.find(|slot| is_on_trial && is_unready_by_change(state, slot)) {
         return Some(Step::Wait(Waiting::NotReady {
             server: first.name.clone(),
             reason: "a container of its changed pod is not ready".to_owned(),

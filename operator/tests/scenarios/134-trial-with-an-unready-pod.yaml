@@ -1,0 +1,34 @@
+fact: "A change that leaves the first pod unready does not reach a server that has just restarted."
+spec: {servers: 3, updatePolicy: {minReadySeconds: 0}}
+observed:
+  bootstrap:
+    done: &cluster 00000000-0000-0000-0000-00000000000a
+  rollout: {serversOnTrial: true}
+  servers:
+    demo-server-0:
+      process:
+        running: {revision: old}
+      answers:
+        cluster: *cluster
+        raft: {role: leader, lastLogIndex: 100, term: 2, numPeers: 2}
+        members: &members [{name: demo-server-0}, {name: demo-server-1}, {name: demo-server-2}]
+        peers: &peers
+        - {name: demo-server-0, voter: true}
+        - {name: demo-server-1, voter: true}
+        - {name: demo-server-2, voter: true}
+    demo-server-1:
+      process:
+        running: {revision: old, unready: true, uptimeSeconds: 1}
+      answers: &follower
+        cluster: *cluster
+        raft: {lastLogIndex: 100, term: 2, numPeers: 2}
+        members: *members
+        peers: *peers
+    demo-server-2:
+      process:
+        running: {unready: true}
+      answers: *follower
+expect:
+  wait:
+    notReady: {server: demo-server-2, reason: "a container of its changed pod is not ready"}
+says: "its changed pod"
