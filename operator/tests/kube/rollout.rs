@@ -106,6 +106,28 @@ async fn an_unchecked_mistake_reaches_one_server_and_its_revert_repairs_that() {
 }
 
 #[tokio::test]
+async fn two_unchecked_mistakes_in_a_row_do_not_reach_two_servers() {
+    let start = settled(unprotected(3)).await;
+    start
+        .world()
+        .change("updatePolicy", json!({"checkImage": false}));
+    let (live, restart) = (json!({"log_level": BAD_LEVEL}), json!({TYPO: 1}));
+    for mistakes in [[&restart, &live], [&live, &restart]] {
+        let platform = start.fork();
+        // So that another server is the first to reload.
+        platform.world().agents.kill("demo-server-2");
+        for mistake in mistakes {
+            platform.world().change("config", mistake.clone());
+            for _ in 0..12 {
+                rounds(&platform, 1).await;
+                let ordinals = endangered(&platform.world(), "demo-server");
+                assert!(ordinals.len() <= 1, "{mistake}: {ordinals:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_check_runs_where_a_limit_range_refuses_small_pods() {
     let platform = settled(unprotected(1)).await;
     platform.world().admission = Admission::MinimumCpu;

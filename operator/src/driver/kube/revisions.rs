@@ -12,7 +12,7 @@ use super::objects::{self, Kind, Object, PodRole, mounted_files};
 use super::trial::Trial;
 use super::{Error, Kube, names, ownership, pod_status};
 use crate::observe::{Observed, Rollout};
-use crate::plan::{ClusterState, Mode};
+use crate::plan::{ClusterState, MAX_SERVERS, Mode};
 use crate::problem::Problem;
 
 /// The revision that the spec asks for in one role.
@@ -56,23 +56,30 @@ impl Kube {
     /// What the planner has to know about changes that have not reached all agents.
     pub(super) fn observe_rollout(&self, observed: &Observed) -> Rollout {
         let name = |ordinal: usize| Some(self.desired.server_slots.get(ordinal)?.name.clone());
-        let last_ready = self
-            .objects
-            .servers
-            .as_ref()
-            .map(|set| Trial::next(set).revision);
-        let abandoned = self.objects.server_pods(&self.name).filter(|(_, pod)| {
-            let revision = pod_status::revision(&pod.metadata);
-            !self.is_current(&revision) && last_ready.as_ref().is_some_and(|last| *last != revision)
-        });
         Rollout {
-            abandoned: abandoned.filter_map(|(ordinal, _)| name(ordinal)).collect(),
+            abandoned: self
+                .abandoned_pods()
+                .filter_map(|(ordinal, _)| name(ordinal))
+                .collect(),
             servers_on_trial: self.is_on_trial(Mode::Server, observed),
             clients_on_trial: self.is_on_trial(Mode::Client, observed),
             reloadable: self
                 .first_to_reload(observed)
                 .map(|first| first.into_iter().filter_map(name).collect()),
         }
+    }
+
+    /// The server pods with a revision that was reverted or corrected before all had it.
+    fn abandoned_pods(&self) -> impl Iterator<Item = (usize, &Pod)> {
+        let set = self.objects.servers.as_ref();
+        let last_ready = set.map(|set| Trial::next(set).revision);
+        self.objects
+            .server_pods(&self.name)
+            .filter(move |(_, pod)| {
+                let revision = pod_status::revision(&pod.metadata);
+                !self.is_current(&revision)
+                    && last_ready.as_ref().is_some_and(|last| *last != revision)
+            })
     }
 
     /// Whether pods with this label take over the configuration of the spec without a restart.
@@ -119,12 +126,16 @@ impl Kube {
         let is_ahead =
             |ordinal: &usize| files.is_some_and(|data| objects::is_ahead(data, *ordinal));
         let mut first: BTreeSet<_> = (0..self.desired.servers).filter(is_ahead).collect();
+        // While an earlier edit keeps one server down, no second one is put at risk.
+        let is_repaired = self
+            .abandoned_pods()
+            .all(|(_, pod)| pod_status::is_ready(pod));
         let ordinals = responding().map(|(ordinal, _)| ordinal);
         match ordinals
             .filter(|ordinal| *ordinal < self.desired.servers)
             .max()
         {
-            Some(last) if first.is_empty() => first.extend([last]),
+            Some(last) if first.is_empty() && is_repaired => first.extend([last]),
             Some(_) => {}
             // The former settings may be why none starts.
             None => first.extend(
@@ -212,6 +223,25 @@ impl Kube {
         }
     }
 
+    /// Takes live settings that only one server has got out of the files of a revision that the spec no longer asks for.
+    async fn withdraw_settings(&self, map: &ConfigMap) -> Result<(), Error> {
+        let is_wanted = self
+            .objects
+            .wanted
+            .iter()
+            .any(|one| one.files == map.metadata.name);
+        if let Some(data) = &map.data
+            && !is_wanted
+            && (0..MAX_SERVERS).any(|ordinal| objects::is_ahead(data, ordinal))
+        {
+            let mut object =
+                objects::config_files(&self.cluster, PodRole::Servers, &map.name_any());
+            objects::limit_to_servers(&mut object, data, &BTreeSet::new());
+            self.update(&object, &map.metadata).await?;
+        }
+        Ok(())
+    }
+
     /// Writes the files of the wanted revisions, and deletes those that no pod can need. Returns what is impossible.
     pub(super) async fn apply_config_files(
         &self,
@@ -256,7 +286,9 @@ impl Kube {
             let name = map.name_any();
             let is_needed = needed.contains(&name)
                 || (role == PodRole::ClientAgents.role() && self.daemon_is_rolling());
-            if !is_needed && ownership::is_controlled(&map.metadata, &self.cluster) {
+            if is_needed {
+                attempts.note(self.withdraw_settings(map).await)?;
+            } else if ownership::is_controlled(&map.metadata, &self.cluster) {
                 match self
                     .delete(
                         Kind::ConfigMap,
