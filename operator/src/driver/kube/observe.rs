@@ -305,6 +305,14 @@ impl KubeObjects {
             {
                 running.start_problem.clone_from(why);
             }
+            // A network plugin or an init container can hold a pod up for ever, without an error in its status.
+            if running.start_problem.is_empty()
+                && pod_status::is_delayed(pod, now)
+                && set.is_some_and(|set| trial::is_withdrawn(set, &running.revision))
+            {
+                "its container was not created with an earlier spec"
+                    .clone_into(&mut running.start_problem);
+            }
             if set.is_some_and(|set| pod_status::is_restart_due(set, pod, now)) {
                 running.revision.push_str("-former");
             }

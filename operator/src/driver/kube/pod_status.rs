@@ -230,8 +230,7 @@ fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
     ))
 }
 
-/// Whether the pod has been on its node for a while, and its containers are not created yet. Its
-/// status does not say why.
+/// Whether the pod has been on its node for a while, and the agent's container is not created yet.
 pub(super) fn is_delayed(pod: &Pod, now: Timestamp) -> bool {
     let waiting = agent_container(pod)
         .and_then(|status| status.state.as_ref()?.waiting.as_ref()?.reason.as_deref());
@@ -240,7 +239,7 @@ pub(super) fn is_delayed(pod: &Pod, now: Timestamp) -> bool {
         .as_ref()
         .and_then(|status| status.start_time.as_ref());
     pod.metadata.deletion_timestamp.is_none()
-        && waiting == Some("ContainerCreating")
+        && matches!(waiting, Some("ContainerCreating" | "PodInitializing"))
         && since.is_some_and(|at| age_seconds(at, now) >= UNSCHEDULED_SECONDS_MAX as f64)
 }
 
@@ -255,7 +254,9 @@ pub(super) fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
         return None;
     }
     if let Some(status) = agent_container(pod) {
-        return container_problem(status);
+        // An init container may run beside the agent, so it only counts before the agent starts.
+        return container_problem(status)
+            .or_else(|| init_problem(pod).filter(|_| is_delayed(pod, now)));
     }
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let unscheduled = conditions
@@ -270,6 +271,15 @@ pub(super) fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
         let reason = unscheduled.reason.as_deref().unwrap_or("Unscheduled");
         reason_and_message(reason, unscheduled.message.as_deref())
     })
+}
+
+/// Why an init container fails. Admission adds them, often because of `spec.podMetadata`.
+fn init_problem(pod: &Pod) -> Option<String> {
+    let all = pod.status.as_ref()?.init_container_statuses.as_ref()?;
+    let failing = all.iter().find(|one| container_problem(one).is_some())?;
+    let waiting = failing.state.as_ref()?.waiting.as_ref()?;
+    let why = reason_and_message(waiting.reason.as_deref()?, waiting.message.as_deref());
+    Some(format!("init container {}: {why}", failing.name))
 }
 
 fn container_problem(status: &ContainerStatus) -> Option<String> {

@@ -226,6 +226,11 @@ fn exposes_needed_pod(
     is_one_down && updated.into_iter().any(pod_status::is_ready)
 }
 
+/// Whether no new pod gets this revision, before or after its turn.
+pub(super) fn is_withdrawn(set: &StatefulSet, revision: &str) -> bool {
+    revision != pod_status::set_revision(set) && revision != Trial::next(set).revision
+}
+
 /// The revision that a pod counts as having while it does not exist: the former one if a turn could help it.
 pub(super) fn revision_of_missing(set: &StatefulSet, ordinal: usize, now: Timestamp) -> String {
     let awaits_turn = |trial: &Trial| match Gate::of(set) {

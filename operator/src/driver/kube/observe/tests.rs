@@ -242,6 +242,30 @@ fn a_volume_that_cannot_be_mounted_is_a_problem() {
     assert_eq!(running.start_problem, "configmap \"rules\" not found");
 }
 
+#[test]
+fn an_init_container_is_a_problem_if_it_fails_or_its_revision_was_reverted() {
+    let problem = |revision: &str, init: Value| {
+        let mut pod = json!(pod(0, json!({"waiting": {"reason": "PodInitializing"}})));
+        pod["metadata"]["labels"][names::REVISION] = json!(revision);
+        pod["status"]["startTime"] = json!("2026-11-23T11:59:40Z");
+        pod["status"]["initContainerStatuses"] =
+            json!([{"name": "vault", "restartCount": 4, "state": init}]);
+        let snapshot = KubeObjects {
+            servers: Some(set(1, json!([]))),
+            pods: vec![serde_json::from_value(pod).unwrap()],
+            ..KubeObjects::default()
+        };
+        let observed = observe(&done(), &snapshot);
+        observed.servers["demo-server-0"].stuck().map(str::to_owned)
+    };
+    assert_eq!(problem("r1", json!({"running": {}})), None);
+    assert!(problem("r0", json!({"running": {}})).is_some());
+    assert_eq!(
+        problem("r1", json!({"waiting": {"reason": "CrashLoopBackOff"}})).unwrap(),
+        "init container vault: CrashLoopBackOff"
+    );
+}
+
 /// Some platforms add containers of their own, also before the agent.
 #[test]
 fn other_containers_say_nothing_about_the_agent() {
