@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{Kube, Options, Resource, TestEnv, binary, wait_for};
+use tests::{Kube, Options, Resource, TestEnv, binary, testbed, wait_for};
 
 use crate::backup::{has, put};
 use crate::bad_days::run;
@@ -40,6 +40,11 @@ fn wait_stalled(env: &TestEnv, cause: &str) {
             .to_string();
         text.contains(cause).then_some(()).ok_or(text)
     });
+}
+
+/// Kills the agent, which the kubelet restarts in the same pod.
+fn crash(env: &TestEnv, pod: &str) {
+    testbed(&["kill", &env.namespace, pod]).expect("the agent is killed");
 }
 
 /// Harms a server that is ready, and waits until a new container of it accepts a write.
@@ -80,7 +85,7 @@ fn survives(env: &TestEnv, mistake: Value, cause: &str) {
     wait_for("no operator runs", || {
         env.operators().is_empty().then_some(()).ok_or("one does")
     });
-    comes_back(env, |pod| env.kill_pod(pod));
+    comes_back(env, |pod| crash(env, pod));
     comes_back(env, |pod| {
         drop(run(env, &format!("kubectl delete pod {pod}")))
     });
@@ -162,7 +167,7 @@ fn the_check_runs_under_a_limit_range_and_finds_mistakes_of_the_template() {
         wait_stalled(&env, cause);
         assert_eq!(env.server_uids("c"), before, "{cause}");
     }
-    comes_back(&env, |pod| env.kill_pod(pod));
+    comes_back(&env, |pod| crash(&env, pod));
     env.apply("c", spec);
     env.wait_ready("c");
 }
