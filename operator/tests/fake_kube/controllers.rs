@@ -79,6 +79,9 @@ impl World {
         self.turn_claims();
         self.agents.bootstrap = operator::observe::BootstrapState::Open;
         self.agents.pass();
+        if self.probes_at_once {
+            self.probe();
+        }
     }
 
     fn turn_set(&mut self, set_name: &str) {
@@ -330,11 +333,16 @@ impl World {
         }
     }
 
-    /// Whether all containers are ready: the agent, and the others if their image can be pulled.
-    pub(super) fn is_ready(&self, pod: &Value) -> bool {
+    /// Whether the image of a sidecar cannot be pulled.
+    pub(super) fn has_bad_sidecar(&self, pod: &Value) -> bool {
         let containers = pod["spec"]["containers"].as_array();
         let mut sidecars = containers.into_iter().flatten().skip(1);
-        if sidecars.any(|container| container["image"] == self.bad_image.as_str()) {
+        sidecars.any(|container| container["image"] == self.bad_image.as_str())
+    }
+
+    /// Whether all containers are ready: the agent, and the others if their image can be pulled.
+    pub(super) fn is_ready(&self, pod: &Value) -> bool {
+        if self.has_bad_sidecar(pod) {
             return false;
         }
         let pod = name(pod);

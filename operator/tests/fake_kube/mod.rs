@@ -37,7 +37,7 @@ pub(crate) use config::{BAD_LEVEL, NEW_KEY, OLD_IMAGE, READ_ONLY, SERVER_KEY, TY
 use faults::Fate;
 pub(crate) use faults::{CUTS, Cut, STALE_TURNS_MAX};
 pub(crate) use resize::Resizing;
-pub(crate) use revisions::{Admission, MISSING};
+pub(crate) use revisions::{Admission, BANNED, MISSING};
 
 /// Namespace and name of the cluster.
 pub(crate) const PLACE: (&str, &str) = ("prod", "demo");
@@ -75,6 +75,8 @@ pub(crate) struct World {
     pub(crate) kubelet_delay: usize,
     /// The turns that are left of that, by pod.
     deletions: BTreeMap<String, usize>,
+    /// Whether the kubelets report a ready pod in the same turn.
+    pub(crate) probes_at_once: bool,
     /// Turns for which an agent stays after its leave, by the UID of its pod.
     lingering: BTreeMap<String, usize>,
     /// Whether agents join by themselves.
@@ -168,6 +170,7 @@ impl FakeKube {
             stale_next: 0,
             history: VecDeque::new(),
             kubelet_delay: 0,
+            probes_at_once: false,
             deletions: BTreeMap::new(),
             lingering: BTreeMap::new(),
             retry_join: false,

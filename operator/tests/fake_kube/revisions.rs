@@ -10,6 +10,9 @@ use super::controllers::name;
 /// Name of a Secret or PriorityClass that does not exist.
 pub(crate) const MISSING: &str = "missing";
 
+/// A policy refuses pods with this word in any field.
+pub(crate) const BANNED: &str = "banned";
+
 const HASH: &str = "controller-revision-hash";
 
 /// What admission does with pods.
@@ -91,7 +94,7 @@ impl World {
     }
 
     /// The kubelets report the readiness of their pods without delay.
-    pub(crate) fn probe(&mut self) {
+    pub(super) fn probe(&mut self) {
         let ready: Vec<_> = self
             .list("pods")
             .filter(|pod| self.is_ready(pod))
@@ -110,6 +113,8 @@ impl World {
             Some("unable to validate against any security context constraint: []")
         } else if spec["priorityClassName"] == MISSING {
             Some("no PriorityClass with name missing was found")
+        } else if super::security::contains(pod, BANNED) {
+            Some("a policy denied the request")
         } else if self.admission == Admission::MinimumCpu && is_small {
             Some("minimum cpu usage per Container is 50m")
         } else if self.admission == Admission::FullQuota && super::jobs::has_job(pod) {
@@ -119,10 +124,11 @@ impl World {
         }
     }
 
-    /// Whether this pod would be created, and its agent would start.
+    /// Whether this pod would be created, and its containers would start.
     pub(crate) fn would_start(&self, pod: &Value) -> bool {
         self.admission_refusal(pod).is_none()
             && pod["spec"]["containers"][0]["image"] != self.bad_image
+            && !self.has_bad_sidecar(pod)
             && self.start_refusal(pod).is_none()
     }
 }

@@ -52,6 +52,18 @@ impl World {
         self.cluster()["status"]["security"]["message"].is_null()
     }
 
+    /// Whether this token is deleted, and a server would create it again as the next leader.
+    pub(crate) fn would_revive(&self, token: &str) -> bool {
+        let was_started_with = |pod: &Value| {
+            let started = self
+                .protection
+                .started
+                .get(&pod["metadata"]["uid"].to_string());
+            started.is_some_and(|[management, _]| management.as_deref() == Some(token))
+        };
+        !self.consul.has_token(token) && self.list("pods").any(was_started_with)
+    }
+
     /// A value of a Secret.
     pub(crate) fn secret(&self, name: &str, key: &str) -> Option<String> {
         let text = self.get("secrets", name)?["data"][key].as_str()?;
@@ -180,11 +192,11 @@ impl World {
     }
 }
 
-fn contains(value: &Value, secret: &str) -> bool {
+pub(super) fn contains(value: &Value, part: &str) -> bool {
     match value {
-        Value::String(text) => text.contains(secret),
-        Value::Array(all) => all.iter().any(|one| contains(one, secret)),
-        Value::Object(all) => all.values().any(|one| contains(one, secret)),
+        Value::String(text) => text.contains(part),
+        Value::Array(all) => all.iter().any(|one| contains(one, part)),
+        Value::Object(all) => all.values().any(|one| contains(one, part)),
         _ => false,
     }
 }

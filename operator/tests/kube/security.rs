@@ -46,7 +46,7 @@ pub(crate) async fn rest(platform: &FakeKube) {
     panic!("never at rest: {message}; {}", platform.why());
 }
 
-fn annotate(platform: &FakeKube, annotation: &str, value: &str) {
+pub(crate) fn annotate(platform: &FakeKube, annotation: &str, value: &str) {
     let mut world = platform.world();
     let cluster = world.edit("consulclusters", PLACE.1);
     cluster["metadata"]["annotations"][annotation] = json!(value);
