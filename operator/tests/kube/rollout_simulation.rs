@@ -224,7 +224,10 @@ async fn no_edit_reaches_an_agent_before_its_turn() {
             &mut story,
         ));
         if run.catch_unwind().await.is_err() {
-            println!("FIRST={seed} SEEDS=1\n{}", story.join("\n"));
+            println!(
+                "seed {seed}; again: FIRST={seed} SEEDS=1\n{}",
+                story.join("\n")
+            );
             broken.push(seed);
         }
     }
