@@ -22,7 +22,7 @@ fn start_three_servers(name: &str) -> (TestEnv, Invariants, Watch) {
     (env, rules, watch)
 }
 
-/// Every pod is replaced, one at a time. The leader is the last one and hands over its leadership first. After that, an
+/// Every pod is replaced, one at a time. The leader hands over its leadership first. After that, an
 /// image that does not exist replaces none.
 #[test]
 fn writes_fail_only_at_the_server_that_is_replaced() {

@@ -93,7 +93,7 @@ enum Command {
     Report(report::ReportArgs),
     /// Take a snapshot now and wait until it is verified
     Snapshot(edit::SnapshotArgs),
-    /// Restart the servers one at a time, the leader last
+    /// Restart the servers one at a time
     Restart {
         /// Name of the ConsulCluster; optional if the namespace has only one
         cluster: Option<String>,
