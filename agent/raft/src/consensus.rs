@@ -1,6 +1,6 @@
 //! The handle on Raft that the rest of the agent uses. It exposes no openraft types.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use openraft::type_config::alias::{InstantOf, WatchReceiverOf};
-use openraft::{ChangeMembers, Config, Instant as _, Raft, ServerState, SnapshotPolicy};
+use openraft::{Config, Instant as _, Raft, ServerState, SnapshotPolicy};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -19,7 +19,7 @@ use super::confirmation::DirectConfirmation;
 use super::contacts::{Contacts, Quorum};
 use super::epochs::Epochs;
 use super::epochs::store::{self as epochs, EpochStore};
-use super::error::{Error, stopped, write_error};
+use super::error::{Error, stopped};
 use super::gate::Gate;
 use super::greeting::Greeter;
 use super::identity::{self, Identity};
@@ -39,6 +39,7 @@ use crate::transport::{Pool, Purpose, Reconnects, Versions};
 use agent_env::Env;
 use agent_state::Outcome;
 
+mod membership;
 mod other_servers;
 mod probes;
 mod transfer;
@@ -539,81 +540,6 @@ impl Consensus {
 
     fn term(&self) -> u64 {
         self.metrics.borrow_watched().current_term
-    }
-
-    /// Adds a learner, or changes the address or name of one.
-    ///
-    /// Takes a snapshot and purges the log first, so that no server receives a history with a single-voter
-    /// configuration (`docs/start/bootstrap.md`, safety rule 7).
-    pub async fn add_learner(&self, id: RaftId, node: PeerNode) -> Result<(), Error> {
-        self.compact_log().await?;
-        let nodes = BTreeMap::from([(id, node)]);
-        self.change(ChangeMembers::AddNodes(nodes)).await
-    }
-
-    /// Changes the address or name of a server in the configuration.
-    pub async fn set_node(&self, id: RaftId, node: PeerNode) -> Result<(), Error> {
-        self.change(ChangeMembers::SetNodes(BTreeMap::from([(id, node)])))
-            .await
-    }
-
-    /// Makes a learner a voter.
-    pub async fn promote(&self, id: RaftId) -> Result<(), Error> {
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id])))
-            .await
-    }
-
-    /// Removes a server from the configuration.
-    pub async fn remove(&self, id: RaftId) -> Result<(), Error> {
-        if self.status().voters.contains(&id) {
-            self.change(ChangeMembers::RemoveVoters(BTreeSet::from([id])))
-                .await?;
-        }
-        if self.status().peers.contains_key(&id) {
-            self.change(ChangeMembers::RemoveNodes(BTreeSet::from([id])))
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Completes a joint configuration that a former leader left behind. Returns `false` if there is none.
-    pub async fn finish_joint(&self) -> Result<bool, Error> {
-        let guard = self.changes.lock().await;
-        // Another task may have completed it while this one waited for the lock.
-        if !self.status().joint {
-            return Ok(false);
-        }
-        let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.change_locked(no_change, &guard).await?;
-        Ok(true)
-    }
-
-    async fn change(&self, change: ChangeMembers<RaftId, PeerNode>) -> Result<(), Error> {
-        let guard = self.changes.lock().await;
-        self.change_locked(change, &guard).await
-    }
-
-    /// Changes the configuration while the lock is held.
-    ///
-    /// A change of voters takes two entries, and the second must follow the first. A concurrent change that sees the
-    /// joint configuration would try to complete it and make the first call fail.
-    async fn change_locked(
-        &self,
-        change: ChangeMembers<RaftId, PeerNode>,
-        _guard: &tokio::sync::MutexGuard<'_, ()>,
-    ) -> Result<(), Error> {
-        self.check_disk_space()?;
-        // For a moment after a leader has removed itself, openraft takes its changes although it no longer leads.
-        let status = self.status();
-        if !status.peers.contains_key(&status.id) {
-            return Err(Error::NotLeader);
-        }
-        // Voters that are removed do not stay as learners.
-        self.raft
-            .change_membership(change, false)
-            .await
-            .map_err(write_error)?;
-        Ok(())
     }
 
     /// Takes a snapshot and purges the log up to it, unless the log already starts after the current configuration.

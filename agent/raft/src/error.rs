@@ -1,4 +1,4 @@
-use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError};
 
 use super::types::TypeConfig;
 
@@ -30,6 +30,10 @@ pub(super) fn write_error(error: RaftError<TypeConfig, ClientWriteError<TypeConf
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => Error::NotLeader,
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => Error::Unknown,
+        // A new leader changes no configuration before its first commit. Callers retry.
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::UncommittedLeaderLog(_),
+        )) => Error::NotLeader,
         RaftError::APIError(other) => Error::Refused(other.to_string()),
         RaftError::Fatal(fatal) => Error::Stopped(fatal.to_string()),
     }

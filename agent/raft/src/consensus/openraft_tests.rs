@@ -10,7 +10,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
-use openraft::{RaftNetworkFactory, RaftNetworkV2};
+use openraft::{ChangeMembers, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::{sleep, timeout};
 
 use super::*;
@@ -239,7 +239,7 @@ async fn success_does_not_count_after_a_later_conflict() {
         server
             .script
             .send_modify(|script| script.sync_time = SECOND);
-        let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
+        let no_change = ChangeMembers::AddVoterIds([].into());
         let mut write = std::pin::pin!(server.raft.change_membership(no_change, false));
         assert!(timeout(SECOND / 2, &mut write).await.is_err());
         server
