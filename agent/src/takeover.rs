@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use crate::config::Config;
 use crate::data_dir::{self, RAFT};
 use crate::local::consul_files::{self, REGISTRATIONS, Registrations};
-use agent_env::Env;
+use agent_env::{Env, bounded_file};
 use plan::Plan;
 
 /// Directory with the plan, the last snapshot, and what was moved out of the way.
@@ -165,7 +165,8 @@ pub(crate) fn has_former_raft(directory: &Path) -> bool {
 
 /// The servers that a client without `retry_join` knew at `agent takeover prepare`, until it has joined or left a cluster.
 fn prepared_servers(config: &Config) -> Vec<SocketAddr> {
-    let snapshot = fs::read(config.data_dir.join("serf/local.snapshot")).unwrap_or_default();
+    let snapshot =
+        bounded_file::read(config.data_dir.join("serf/local.snapshot")).unwrap_or_default();
     let snapshot: serde_json::Value = serde_json::from_slice(&snapshot).unwrap_or_default();
     if config.retry_join.is_empty() && snapshot["cluster"].is_null() && snapshot["left"] != true {
         plan::read_servers(&config.data_dir)
@@ -176,7 +177,7 @@ fn prepared_servers(config: &Config) -> Vec<SocketAddr> {
 
 /// The members that Consul remembers; `None` unless Consul was the last to use the directory.
 fn consul_members(directory: &Path) -> Option<Vec<SocketAddr>> {
-    match fs::read(directory.join("serf/local.snapshot")) {
+    match bounded_file::read(directory.join("serf/local.snapshot")) {
         Ok(bytes) if !bytes.is_empty() => parse_members(&String::from_utf8_lossy(&bytes)),
         _ => (!directory.join(REGISTRATIONS).exists() && consul_files::exist(directory))
             .then(Vec::new),

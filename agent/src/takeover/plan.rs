@@ -10,7 +10,8 @@ use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::{Error, FORMER, create_former, failed};
-use agent_env::{Env, write_atomic};
+use agent_client::archive::ARCHIVE_BYTES_MAX;
+use agent_env::{Env, bounded_file, write_atomic};
 
 const PLAN: &str = "plan.json";
 const SNAPSHOT: &str = "consul.snap";
@@ -77,7 +78,7 @@ impl Plan {
 
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>, Error> {
         let path = directory.join(FORMER).join(PLAN);
-        match fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+        match bounded_file::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             read => read.map(Some).map_err(failed("read", &path)),
         }
@@ -104,7 +105,7 @@ pub(crate) fn write_snapshot(env: &Env, directory: &Path, archive: &[u8]) -> Res
 
 pub(super) fn read_snapshot(directory: &Path) -> Result<Vec<u8>, Error> {
     let path = directory.join(FORMER).join(SNAPSHOT);
-    fs::read(&path).map_err(failed("read", &path))
+    bounded_file::read_up_to(&path, ARCHIVE_BYTES_MAX as u64).map_err(failed("read", &path))
 }
 
 /// Stores the gossip addresses of the servers, for a client.
@@ -122,7 +123,7 @@ pub(crate) fn write_servers(
 }
 
 pub(super) fn read_servers(directory: &Path) -> Vec<SocketAddr> {
-    let bytes = fs::read(directory.join(FORMER).join(SERVERS)).unwrap_or_default();
+    let bytes = bounded_file::read(directory.join(FORMER).join(SERVERS)).unwrap_or_default();
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 

@@ -1,6 +1,5 @@
 //! What `agent takeover` reads from the API of the local Consul agent. Nothing here needs a quorum.
 
-use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -77,7 +76,7 @@ impl Consul {
             return Err(Failure::Message(text));
         }
         let directory = given.unwrap_or_else(|| Path::new(text("DebugConfig", "DataDir")));
-        let is_own = match fs::read_to_string(directory.join("node-id")) {
+        let is_own = match agent_env::bounded_file::read_to_string(directory.join("node-id")) {
             Ok(stored) => stored.trim().eq_ignore_ascii_case(id),
             // Consul stores no ID that its configuration sets.
             Err(error) => {

@@ -17,7 +17,7 @@ use super::VERSION;
 use super::directory::{Changes, Directory};
 use crate::local::maintenance;
 use crate::service_definition::{self, CheckDefinition, Kind, RawDefinition};
-use agent_env::{Env, write_atomic};
+use agent_env::{Env, bounded_file, write_atomic};
 use agent_state::entries::central_config::is_empty;
 
 /// Replaces the data directory as the place of services and checks, if it exists there.
@@ -187,7 +187,7 @@ fn files(directory: &Path, field: &str) -> Result<BTreeMap<PathBuf, Value>, Erro
         if !path.is_file() || path.extension().is_some() {
             continue;
         }
-        let bytes = fs::read(&path).map_err(|error| Error::File(path.clone(), error))?;
+        let bytes = bounded_file::read(&path).map_err(|error| Error::File(path.clone(), error))?;
         match serde_json::from_slice::<Value>(&bytes) {
             Ok(file) if file[field].is_object() || file[field].is_number() => {
                 drop(found.insert(path, file))
@@ -215,7 +215,10 @@ fn service(file: &Value) -> Result<(String, RawDefinition), service_definition::
 fn remove_unset(value: &mut Value) {
     match value {
         Value::Object(fields) => fields.retain(|name, value| {
-            if !matches!(name.as_str(), "Meta" | "Weights" | "Config" | "Arguments") {
+            if !matches!(
+                name.to_lowercase().as_str(),
+                "meta" | "weights" | "config" | "arguments"
+            ) {
                 remove_unset(value);
             }
             !is_empty(value)
@@ -233,8 +236,10 @@ fn check(file: &Value) -> Result<(CheckDefinition, RawDefinition), service_defin
     } else {
         let mut fields = file["ChkType"].as_object().cloned().unwrap_or_default();
         // An initial status does not outlast a restart of Consul either. H2PING uses TLS by default.
-        fields
-            .retain(|name, value| name != "Status" && (name == "H2PingUseTLS" || !is_empty(value)));
+        fields.retain(|name, value| {
+            !name.eq_ignore_ascii_case("Status")
+                && (name.eq_ignore_ascii_case("H2PingUseTLS") || !is_empty(value))
+        });
         for name in ["CheckID", "Name", "Notes", "ServiceID"] {
             fields.insert(name.to_owned(), row[name].clone());
         }
