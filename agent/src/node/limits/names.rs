@@ -1,7 +1,7 @@
 //! Names of the operations that rate limits apply to. The `rate-limit` config entry can exclude them.
 
 /// All names.
-const NAMES: [&str; 82] = [
+const NAMES: [&str; 83] = [
     "ACL.AuthMethodDelete",
     "ACL.AuthMethodList",
     "ACL.AuthMethodRead",
@@ -75,6 +75,7 @@ const NAMES: [&str; 82] = [
     "KVS.List",
     "KVS.ListKeys",
     "PreparedQuery.Apply",
+    "PreparedQuery.Execute",
     "PreparedQuery.Get",
     "PreparedQuery.List",
     "Session.Apply",
