@@ -120,7 +120,7 @@ fn commands_of_every_page_work() {
             "--",
         ]);
         command.arg(env::current_exe().expect("this program has a path"));
-        command.args(["--exact", &test_name(), "--nocapture"]);
+        command.args(["--exact", &test_name(), "--nocapture", "--ignored"]);
         let output = command.env(PAGE, &page.name).output();
         let output = output.expect("unshare (Debian: util-linux) runs");
         let printed = String::from_utf8_lossy(&output.stdout);

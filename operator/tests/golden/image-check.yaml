@@ -1,7 +1,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: demo-image-3da4e42e65
+  name: demo-image-7073e533da
   namespace: prod
   labels:
     app.kubernetes.io/instance: demo
@@ -82,6 +82,10 @@ spec:
           value: https://localhost:8501
         - name: CONSUL_CACERT
           value: /consul/secure/ca.pem
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
         terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
         - name: data

@@ -342,9 +342,8 @@ fn a_cached_blocking_query_returns_when_its_token_may_see_more() {
     // The watcher has created the entry that waits.
     wait_for_blocking_queries(server, 1);
     let wider = json!({"Policies": [{"Name": "global-management"}]});
-    server.put(
-        &format!("/v1/acl/token/{accessor}?token={MANAGEMENT}"),
-        &wider.to_string(),
-    );
+    let path = format!("/v1/acl/token/{accessor}?token={MANAGEMENT}");
+    let reply = server.http().put(&path, wider.to_string());
+    assert_eq!(reply.expect("an answer").status, 200);
     assert_eq!(instances(&watcher.join().expect("it returns")), 1);
 }

@@ -97,7 +97,10 @@ impl Pods {
     fn start(&self, number: usize, template: Template, pod_ip: IpAddr, config: &str) -> Process {
         let volumes = self.folder.path().join(number.to_string());
         fs::create_dir_all(volumes.join("config")).expect("a folder");
-        fs::write(volumes.join("config/agent.json"), config).expect("room");
+        let revision = volumes.join("revision");
+        fs::create_dir_all(&revision).expect("a directory");
+        fs::write(revision.join(format!("{number}.json")), config).expect("room");
+        fs::write(revision.join(format!("{number}-live.json")), "{}").expect("room");
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{}", namespace(number)));
         command.arg(binary("agent"));

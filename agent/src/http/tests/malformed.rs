@@ -212,11 +212,12 @@ async fn ask(
 }
 
 /// What Consul, too, answers with 500 although the request is at fault: whatever its servers refuse, and not the agent.
-const CONSULS: [&str; 28] = [
+const CONSULS: [&str; 29] = [
     "3 errors occurred:",
     "4 errors occurred:\n\t* WAN error: ",
     "rpc error: code = FailedPrecondition desc = peering must be enabled",
     "CA is uninitialized",
+    "Cannot provide tag filter without service filter",
     "EC key length must be one of ",
     "Failed to create boolean expression evaluator: ",
     "ID must be empty when creating a new intention",

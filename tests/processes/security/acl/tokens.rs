@@ -283,7 +283,7 @@ fn a_prepared_query_runs_with_the_token_that_it_names() {
     assert_eq!(reply.status, 200, "{}", reply.text());
     assert_eq!(found("own"), 1);
 
-    // A client agent is not told the token: it uses the caller's, and gives no empty result for lack of it.
+    // A client agent is not told the token: a server searches with it.
     let file = server.cluster.path("client.hcl");
     fs::write(&file, "acl { enabled = true default_policy = \"deny\" }").expect("room");
     let (file, address) = (file.display().to_string(), server.cluster.address("A"));
@@ -293,16 +293,16 @@ fn a_prepared_query_runs_with_the_token_that_it_names() {
         let path = format!("/v1/query/own/execute?token={}", token.secret);
         server.cluster["B"].http().get(&path).expect("an answer")
     };
-    tests::eventually("the caller's token finds the instance", || {
+    tests::eventually("the client finds the instance", || {
         let reply = on_client(&web);
         match reply.status {
             200 if reply.json()["Nodes"][0]["Service"]["Service"] == "web" => Ok(()),
             _ => Err(reply.text()),
         }
     });
-    let refused = on_client(&denying);
-    assert_eq!(refused.status, 500);
-    assert!(refused.text().ends_with("send the request to a server"));
+    let reply = on_client(&denying);
+    assert_eq!(reply.json()["Nodes"][0]["Service"]["Service"], "web");
+    assert!(!reply.text().contains(&web.secret));
 }
 
 #[test]
