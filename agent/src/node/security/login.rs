@@ -252,7 +252,7 @@ impl Logins {
             let issuer = set.provider.as_ref().map(|found| found.issuer.as_str());
             head.claims(bearer, &set.keys, settings, issuer, unix_s)
         };
-        let fetch = || https.key_set(remote);
+        let fetch = || https.clone().key_set(remote.clone());
         let known = self.key_sets.find(remote, Wanted::Any, fetch).await?;
         match verify_with(&known) {
             // The issuer may have published a new key.

@@ -68,27 +68,24 @@ impl KeySets {
         fetch: impl FnOnce() -> F,
     ) -> Result<Arc<KeySet>, String>
     where
-        F: Future<Output = Result<KeySet, String>>,
+        F: Future<Output = Result<KeySet, String>> + Send + 'static,
     {
         let entry = self.entry(remote);
-        let from_cache = || entry.cached().answer_from_cache(wanted, Instant::now());
-        if let Some(answer) = from_cache() {
+        if let Some(answer) = entry.cached().answer_from_cache(wanted, Instant::now()) {
             return answer;
         }
-        let refresh = async {
-            let _one = entry.fetching.lock().await;
-            if let Some(answer) = from_cache() {
-                return answer;
-            }
-            entry.keep(fetch().await)
-        };
         let has_fallback =
             matches!(wanted, Wanted::Any) && entry.cached().usable(Instant::now()).is_some();
         if !has_fallback {
-            return refresh.await;
+            return entry.refresh(wanted, fetch()).await;
         }
-        let refreshed = tokio::time::timeout(REFRESH_WAIT_MAX, refresh).await;
-        refreshed.unwrap_or_else(|_| entry.keep(Err("its issuer does not respond".to_owned())))
+        // In a task, or the keys of a slow issuer would never arrive.
+        let refresh = tokio::spawn(Arc::clone(&entry).refresh(Wanted::Any, fetch()));
+        if let Ok(Ok(refreshed)) = tokio::time::timeout(REFRESH_WAIT_MAX, refresh).await {
+            return refreshed;
+        }
+        let cached = entry.cached().usable(Instant::now());
+        cached.ok_or_else(|| "its issuer does not respond".to_owned())
     }
 
     fn entry(&self, remote: &Remote) -> Arc<Entry> {
@@ -103,6 +100,19 @@ impl KeySets {
 impl Entry {
     fn cached(&self) -> MutexGuard<'_, CachedKeySet> {
         self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs `fetch`, unless a concurrent fetch makes it unnecessary.
+    async fn refresh(
+        self: Arc<Self>,
+        wanted: Wanted<'_>,
+        fetch: impl Future<Output = Result<KeySet, String>>,
+    ) -> Result<Arc<KeySet>, String> {
+        let _one = self.fetching.lock().await;
+        if let Some(answer) = self.cached().answer_from_cache(wanted, Instant::now()) {
+            return answer;
+        }
+        self.keep(fetch.await)
     }
 
     /// Records the result of a fetch, and returns the set to use.
@@ -159,7 +169,7 @@ mod tests {
 
     struct Fixture {
         sets: KeySets,
-        fetched: AtomicUsize,
+        fetched: Arc<AtomicUsize>,
     }
 
     fn at(host: &str) -> Remote {
@@ -170,13 +180,14 @@ mod tests {
         fn new() -> Self {
             Self {
                 sets: KeySets::default(),
-                fetched: AtomicUsize::new(0),
+                fetched: Arc::default(),
             }
         }
 
         async fn find(&self, wanted: Wanted<'_>, works: bool) -> Result<Arc<KeySet>, String> {
-            let fetch = || async {
-                self.fetched.fetch_add(1, Ordering::Relaxed);
+            let fetched = Arc::clone(&self.fetched);
+            let fetch = move || async move {
+                fetched.fetch_add(1, Ordering::Relaxed);
                 tokio::task::yield_now().await;
                 match works {
                     true => Ok(KeySet {
@@ -275,5 +286,23 @@ mod tests {
                 found = tokio::time::timeout(wait, known_key) => assert!(found.unwrap().is_ok()),
             }
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_new_keys_of_a_slow_issuer_arrive() {
+        let (fixture, remote) = (Fixture::new(), at("x"));
+        let old = fixture.find(Wanted::Any, true).await.unwrap();
+        tokio::time::advance(FRESH_TIME).await;
+        let slow = || async {
+            tokio::time::sleep(REFRESH_WAIT_MAX * 2).await;
+            Ok(KeySet {
+                keys: Vec::new(),
+                provider: None,
+            })
+        };
+        let cached = fixture.sets.find(&remote, Wanted::Any, slow).await.unwrap();
+        assert!(Arc::ptr_eq(&cached, &old));
+        let newer = fixture.find(Wanted::NewerThan(&old), false).await.unwrap();
+        assert!(!Arc::ptr_eq(&newer, &old));
     }
 }

@@ -224,7 +224,7 @@ impl Logins {
     /// The keys and metadata of a provider.
     async fn provider(&self, https: &HttpsClient, oidc: &Oidc) -> Result<Arc<KeySet>, String> {
         let remote = Remote::Discovery(oidc.provider.clone());
-        let fetch = || https.key_set(&remote);
+        let fetch = || https.clone().key_set(remote.clone());
         self.key_sets.find(&remote, Wanted::Any, fetch).await
     }
 }

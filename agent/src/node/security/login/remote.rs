@@ -28,6 +28,7 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const DISCOVERY: &str = "/.well-known/openid-configuration";
 
 /// HTTPS client with the deadline of one login.
+#[derive(Clone)]
 pub(super) struct HttpsClient {
     net: Arc<dyn Net>,
     deadline: Instant,
@@ -75,11 +76,11 @@ impl HttpsClient {
     }
 
     /// Fetches a key set.
-    pub(super) async fn key_set(&self, remote: &Remote) -> Result<KeySet, String> {
+    pub(super) async fn key_set(self, remote: Remote) -> Result<KeySet, String> {
         let (endpoint, provider) = match remote {
-            Remote::Set(endpoint) => (endpoint.clone(), None),
+            Remote::Set(endpoint) => (endpoint, None),
             Remote::Discovery(issuer) => {
-                let provider = self.discover(issuer).await?;
+                let provider = self.discover(&issuer).await?;
                 let keys = issuer.with_url(&provider.jwks_uri);
                 let keys = keys.map_err(|why| format!("its issuer's jwks_uri: {why}"))?;
                 (keys, Some(provider))
