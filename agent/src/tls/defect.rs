@@ -9,9 +9,12 @@ use x509_parser::parse_x509_certificate;
 use x509_parser::time::ASN1Time;
 
 use super::authorities::{Verifier, own_issuer};
-use super::expiry::ROTATE_CA;
+use super::expiry::{ROTATE_CA, date};
 use crate::config;
 use agent_client::tls::{crypto_provider, files};
+
+/// How far the clock of an issuer may be ahead, in seconds. Other agents refuse a new certificate for that long.
+const CLOCK_SKEW_MAX_SECONDS: i64 = 60;
 
 /// Why agents refuse a certificate, with the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -28,6 +31,9 @@ pub enum Defect {
     /// The certificate in this file has expired.
     #[error("agents refuse the certificate {}, because it has expired: renew it", .0.display())]
     Expired(PathBuf),
+    /// The certificate in this file is not valid before this date.
+    #[error("agents refuse the certificate {} before {}: install it then, or correct the clock of this machine or of the issuer", .0.display(), .1)]
+    NotYetValid(PathBuf, String),
     /// The server's certificate in this file fails the verification that this server applies to others, for this reason.
     #[error("agents with these settings refuse the certificate {} ({}): a server needs one of a CA in ca_file, followed by its intermediate certificates, and with verify_server_hostname for the name server.DATACENTER.DOMAIN", .0.display(), .1)]
     Unverified(PathBuf, String),
@@ -52,6 +58,10 @@ pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> O
     if own.validity().not_after.timestamp() < now {
         return Some(Defect::Expired(path.clone()));
     }
+    let begins = own.validity().not_before.timestamp();
+    if begins > now + CLOCK_SKEW_MAX_SECONDS {
+        return Some(Defect::NotYetValid(path.clone(), date(begins)));
+    }
     // Without the extension, a certificate has all usages.
     if let Ok(Some(usage)) = own.extended_key_usage()
         && ((rpc.verify_outgoing && !usage.value.client_auth)
@@ -63,8 +73,7 @@ pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> O
     let name = server_name.filter(|_| rpc.verify_outgoing)?;
     let mut verifier = Verifier::load(rpc, crypto_provider().into()).ok()?;
     verifier.verifies_name = tls.verify_server_hostname;
-    // The issuer's clock may be ahead.
-    let at = now.max(own.validity().not_before.timestamp());
+    let at = now.max(begins);
     let at = UnixTime::since_unix_epoch(Duration::from_secs(at.unsigned_abs()));
     let verified = verifier.verify_server_cert(leaf, intermediates, name, &[], at);
     Some(Defect::Unverified(

@@ -128,6 +128,9 @@ fn reload_keeps_a_working_certificate_instead_of_one_that_servers_refuse() {
     files.trust("own-ca", |params| {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     });
+    files.trust("early", |params| {
+        params.not_before = rcgen::date_time_ymd(3001, 1, 1);
+    });
     let by_name = "server = true verify_server_hostname = true";
     for (old, new, role, is_refused) in [
         ("server", "server", by_name, false),
@@ -137,6 +140,8 @@ fn reload_keeps_a_working_certificate_instead_of_one_that_servers_refuse() {
         ("server", "stranger", "server = true", true),
         ("client", "stranger", "", false),
         ("client", "expired", "", true),
+        ("client", "early", "", true),
+        ("server", "early", "server = true", true),
         ("", "expired", "", false),
     ] {
         let [before, after] =
