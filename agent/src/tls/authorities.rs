@@ -56,6 +56,23 @@ pub(super) fn own_issuer(tls: &TlsInterface) -> Option<Trusted> {
     best.filter(|one| !is_own(one))
 }
 
+/// The earliest end among the certificates of a chain up to the first one with a trusted issuer; `None` without such an issuer.
+pub(super) fn chain_ends(tls: &TlsInterface, chain: &[CertificateDer<'_>]) -> Option<i64> {
+    let trusted = load(tls).ok()?;
+    let mut ends = i64::MAX;
+    for certificate in chain {
+        let (_, parsed) = parse_x509_certificate(certificate).ok()?;
+        ends = ends.min(parsed.validity().not_after.timestamp());
+        let mut issuers = trusted
+            .iter()
+            .flat_map(|one| parse_x509_certificate(&one.certificate));
+        if issuers.any(|(_, issuer)| names_issuer(&parsed, &issuer)) {
+            return Some(ends);
+        }
+    }
+    None
+}
+
 /// Compares key identifiers too, because the old and the new CA of a rotation often have the same subject.
 fn names_issuer(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     let named = certificate

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use tokio_rustls::rustls::{CertificateError, Error as TlsError};
 
-use super::authorities::own_issuer;
+use super::authorities::{chain_ends, own_issuer};
 use crate::config;
 use agent_client::tls::files;
 use agent_client::tls::pem::{self, Validity};
@@ -24,7 +24,7 @@ pub const ROTATE_CA: &str = "add a new CA to the trusted ones of all agents, and
 pub struct CertificateFile {
     /// Its path.
     pub path: PathBuf,
-    /// Validity period of the certificate.
+    /// Validity period of the certificate. It ends no later than the intermediate certificates that it needs.
     pub validity: Validity,
     /// Whether it is the CA.
     pub is_ca: bool,
@@ -40,9 +40,10 @@ pub fn certificate_files(tls: &config::Tls) -> Vec<CertificateFile> {
         };
         let chain = files::certificates(path).unwrap_or_default();
         let validity = chain.first().map(pem::validity_of);
-        if let Some(Ok(validity)) = validity
+        if let Some(Ok(mut validity)) = validity
             && found.iter().all(|file| file.path != *path)
         {
+            validity.ends = chain_ends(interface, &chain).unwrap_or(validity.ends);
             let path = path.clone();
             found.push(CertificateFile {
                 path,

@@ -196,3 +196,25 @@ fn only_sessions_without_a_client_certificate_are_resumed() {
         assert_eq!(https.session_storage.can_cache(), resumes);
     }
 }
+
+#[test]
+fn a_certificate_ends_with_the_intermediate_that_it_needs() {
+    let files = Files::new();
+    let root_key = KeyPair::from_pem(&files.own.key).unwrap();
+    let root = rcgen::Issuer::from_ca_cert_pem(&files.own.cert, root_key).unwrap();
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    let intermediate = Pair {
+        cert: params.signed_by(&key, &root).unwrap().pem(),
+        key: key.serialize_pem(),
+    };
+    files.issue(&intermediate, "server", "chained");
+    for (name, is_needed) in [("chained", true), ("server", false)] {
+        let file = format!("{name}.pem");
+        let chain = fs::read_to_string(files.path(&file)).unwrap() + &intermediate.cert;
+        files.write(&file, &chain);
+        let ends = files.tls("ca", name, MUTUAL).certificate_ends().unwrap();
+        assert_eq!(expiry::date(ends).starts_with("2001"), is_needed, "{name}");
+    }
+}
