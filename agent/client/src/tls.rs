@@ -84,9 +84,7 @@ impl ClientTls {
     /// When the text has no CA certificate.
     pub fn trusting(pem: &str) -> Result<Arc<ClientConfig>, Error> {
         let refused = |why: &str| Error::Setup(format!("invalid CA certificates: {why}"));
-        let roots: Vec<Trusted> = agent_types::pem::all(pem)
-            .and_then(|all| all.into_iter().map(Trusted::parse).collect())
-            .map_err(|why| refused(&why))?;
+        let roots = trust::parse(pem).map_err(|why| refused(&why))?;
         if roots.is_empty() {
             return Err(refused("there is none"));
         }

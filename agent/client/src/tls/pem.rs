@@ -12,6 +12,7 @@ use tokio_rustls::rustls::sign::CertifiedKey;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::issue::Pair;
+use super::trust;
 pub(super) use agent_types::pem::reason;
 use agent_types::pem::{NONE, all};
 pub use agent_types::pem::{certificates, check_authorities, normalize};
@@ -58,8 +59,8 @@ pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, String>
 /// # Errors
 /// The first problem. The message never contains the key.
 pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Result<(), String> {
-    let roots = roots(authorities).map_err(|why| format!("ca.crt: {why}"))?;
-    if roots.is_empty() {
+    let trusted = trust::parse(authorities).map_err(|why| format!("ca.crt: {why}"))?;
+    if trusted.is_empty() {
         return Err(format!("ca.crt: {NONE}"));
     }
     let chain = chain_with_key(pair)?;
@@ -73,12 +74,16 @@ pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Resu
             good.begins - now
         ));
     }
+    let (own, between) = (&chain[0], &chain[1..]);
+    let at = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now).unwrap_or(0)));
+    let roots = trust::roots_for(&trusted, own, at);
+    if roots.is_empty() {
+        return Err("ca.crt: it has expired, or lacks CA:TRUE".to_owned());
+    }
     let provider = Arc::new(super::crypto_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .map_err(|error| format!("ca.crt: {error}"))?;
-    let (own, between) = (&chain[0], &chain[1..]);
-    let at = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now).unwrap_or(0)));
     verifier
         .verify_client_cert(own, between, at)
         .map_err(|error| format!("tls.crt: it cannot be verified with ca.crt: {error}"))?;
@@ -224,6 +229,21 @@ mod tests {
             for line in good.key.lines().skip(1).take(1) {
                 assert!(!why.contains(line), "{why}");
             }
+        }
+    }
+
+    #[test]
+    fn an_issuer_that_has_expired_or_is_no_ca_is_refused() {
+        for (issuer, after_end) in [(ca(), 1), (server(&ca()), -1)] {
+            let names = Names {
+                common_name: "client".into(),
+                dns: vec!["localhost".into()],
+                ..Names::default()
+            };
+            let issued = certificate(&issuer, &names, DAY * 20).unwrap();
+            let now = validity(&issuer.cert).unwrap().ends + after_end;
+            let why = check(&issuer.cert, &issued, &[], now).unwrap_err();
+            assert!(why.contains("expired, or lacks CA:TRUE"), "{why}");
         }
     }
 }

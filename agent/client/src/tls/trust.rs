@@ -41,6 +41,14 @@ impl Trusted {
     }
 }
 
+/// The certificates in a PEM text; there may be none.
+pub(super) fn parse(pem: &str) -> Result<Vec<Trusted>, String> {
+    agent_types::pem::all(pem)?
+        .into_iter()
+        .map(Trusted::parse)
+        .collect()
+}
+
 /// The certificates in a file, or else in the files of a directory; empty only if neither is given.
 ///
 /// # Errors
