@@ -59,6 +59,12 @@ fn days(flag: &str, days: u32) -> Result<Duration, Failure> {
     }
 }
 
+/// The trimmed values of a flag. Scripts pass empty ones for variables that are not set.
+fn non_empty(values: &[String]) -> Vec<String> {
+    let values = values.iter().map(|value| value.trim().to_owned());
+    values.filter(|value| !value.is_empty()).collect()
+}
+
 /// Fails if a file with this name exists, which may be the only copy of a key.
 fn must_be_new(name: &str) -> Result<(), Failure> {
     match fs::symlink_metadata(name) {

@@ -2,7 +2,7 @@
 
 use clap::Parser;
 
-use super::{CommandResult, Failure, Io, days, must_be_new, print_validity, save};
+use super::{CommandResult, Failure, Io, days, must_be_new, non_empty, print_validity, save};
 use crate::cli::flags;
 use agent_client::tls::issue::{self, Authority};
 
@@ -40,27 +40,44 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     );
     must_be_new(&cert)?;
     must_be_new(&key)?;
-    let mut only_names = Vec::new();
-    if flags::on(given.name_constraint) {
-        only_names = given.additional_name_constraint;
-        only_names.extend([domain.to_owned(), "localhost".to_owned()]);
-    } else if !given.additional_name_constraint.is_empty() {
-        let text = "-additional-name-constraint requires -name-constraint";
-        return Err(Failure::Usage(text.into()));
-    }
-    let uri = given.cluster_id.map(|id| format!("spiffe://{id}.{domain}"));
-    let common_name = given
-        .common_name
-        .unwrap_or_else(|| "Consul Agent CA".into());
-    let made = issue::authority(&Authority {
-        common_name,
-        lifetime: days("days", given.days)?,
-        only_names,
-        uri,
-    })
-    .map_err(Failure::because("cannot create the CA certificate"))?;
+    let made = issue::authority(&authority(&given, domain)?)
+        .map_err(Failure::because("cannot create the CA certificate"))?;
     save(&cert, &made.cert, false, io)?;
     save(&key, &made.key, true, io)?;
     print_validity(&made.cert, io)?;
     Ok(0)
+}
+
+fn authority(given: &Flags, domain: &str) -> Result<Authority, Failure> {
+    // An empty constraint would permit every name.
+    let mut only_names = non_empty(&given.additional_name_constraint);
+    if flags::on(given.name_constraint) {
+        only_names.extend([domain.to_owned(), "localhost".to_owned()]);
+    } else if !only_names.is_empty() {
+        let text = "-additional-name-constraint requires -name-constraint";
+        return Err(Failure::Usage(text.into()));
+    }
+    let common_name = non_empty(given.common_name.as_slice()).pop();
+    let cluster_id = non_empty(given.cluster_id.as_slice()).pop();
+    Ok(Authority {
+        common_name: common_name.unwrap_or_else(|| "Consul Agent CA".into()),
+        lifetime: days("days", given.days)?,
+        only_names,
+        uri: cluster_id.map(|id| format!("spiffe://{id}.{domain}")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_flag_is_the_same_as_none() {
+        let of = |line: &str| authority(&Flags::parse_from(line.split(' ')), "consul").ok();
+        let line = "create --name-constraint=true";
+        assert!(of(line).is_some());
+        for flag in ["additional-name-constraint", "cluster-id", "common-name"] {
+            assert_eq!(of(&format!("{line} --{flag}=")), of(line), "{flag}");
+        }
+    }
 }

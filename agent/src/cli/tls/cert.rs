@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use clap::Parser;
 
-use super::{CommandResult, Failure, Io, days, print_validity, save};
+use super::{CommandResult, Failure, Io, days, non_empty, print_validity, save};
 use crate::cli::flags;
 use agent_client::tls::issue::{self, Names, Pair};
 
@@ -100,7 +100,11 @@ fn role(given: &Flags) -> Result<&'static str, Failure> {
     ];
     let mut asked = asked.into_iter().filter(|(on, _)| *on == Some(true));
     match (asked.next(), asked.next()) {
-        (Some((_, role)), None) if role == "server" || given.node.is_none() => Ok(role),
+        (Some((_, role)), None)
+            if role == "server" || non_empty(given.node.as_slice()).is_empty() =>
+        {
+            Ok(role)
+        }
         (Some(_), None) => Err(Failure::Usage("-node requires -server".into())),
         (None, _) => Err(Failure::Usage(
             "Please provide either -server, -client, or -cli".into(),
@@ -138,12 +142,6 @@ fn names(given: &Flags, role: &str, domain: &str) -> Result<Names, Failure> {
         ips,
         server: role != "cli",
     })
-}
-
-/// The trimmed values of a flag. Scripts pass empty ones for variables that are not set.
-fn non_empty(values: &[String]) -> Vec<String> {
-    let values = values.iter().map(|value| value.trim().to_owned());
-    values.filter(|value| !value.is_empty()).collect()
 }
 
 /// The first unused file name `PREFIX-NUMBER`, without its extension.
