@@ -29,8 +29,8 @@ use agent_gossip::KeyringOp;
 use agent_gossip::affiliation::CLUSTER;
 use agent_gossip::{Member, Status};
 use agent_state::{
-    ANONYMOUS_SECRET, Acl, AclBindingRule, AclCommand, AclPolicy, AclToken, Command, Outcome,
-    Query, Stamped, Store,
+    ANONYMOUS_SECRET, Acl, AclBindingRule, AclCommand, AclPolicy, AclQuery, AclToken, Command,
+    Outcome, Query, Stamped, Store,
 };
 use agent_types::Secret;
 use primary::PrimaryTokens;
@@ -170,14 +170,20 @@ impl Authorizer {
             Some(format!(
                 "this datacenter uses the ACLs of the primary datacenter {primary:?}: change them there. Local tokens and auth methods need acl.enable_token_replication"
             ))
-        } else if self.asks_primary(acl) {
-            // With a local token stored, the tokens of the primary datacenter would no longer be fetched.
-            Some(format!(
-                "the tokens of the primary datacenter {primary:?} are not replicated yet: see /v1/acl/replication, and check acl.tokens.replication"
-            ))
         } else {
-            None
+            // With a local token stored, the tokens of the primary datacenter would no longer be fetched.
+            self.awaits_tokens(acl)
         }
+    }
+
+    /// The refusal of requests that need the replicated tokens, until the first ones have arrived.
+    fn awaits_tokens(&self, acl: &Acl) -> Option<String> {
+        (self.replication == AclReplication::Tokens && !acl.is_in_use()).then(|| {
+            format!(
+                "the tokens of the primary datacenter {:?} are not replicated yet: see /v1/acl/replication, and check acl.tokens.replication",
+                self.primary_datacenter
+            )
+        })
     }
 
     fn is_secondary(&self) -> bool {
@@ -716,6 +722,11 @@ impl Server {
         let holder = self.holder(&store, caller)?;
         if let Some(holder) = &holder {
             holder.check_query(query)?;
+        }
+        if let (Query::Acl(AclQuery::Tokens(_)), Some(authorizer)) = (query, &self.authorizer)
+            && let Some(why) = authorizer.awaits_tokens(store.acl())
+        {
+            return Err(Error::Refused(why));
         }
         Ok(Found::in_state(store, holder, known_leader, last_contact))
     }

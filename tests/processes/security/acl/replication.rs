@@ -587,6 +587,8 @@ fn a_token_of_the_primary_sets_the_replication_token_of_a_new_secondary() {
     });
     let local = send("/v1/acl/token", json!({"Local": true})).text();
     assert!(local.contains("not replicated yet"), "{local}");
+    let listed = get(&both.secondary(), "/v1/acl/tokens", MANAGEMENT_TOKEN).text();
+    assert!(listed.contains("not replicated yet"), "{listed}");
     let set = send(
         "/v1/agent/token/replication",
         json!({"Token": MANAGEMENT_TOKEN}),
