@@ -46,6 +46,8 @@ pub struct Node {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "ServiceRow")]
 pub(super) struct Entry {
+    /// Name of its service.
+    pub(super) service: Box<str>,
     /// Whether a sync registered it. Others may use the node, too.
     pub(super) is_synced: bool,
     /// Namespace and first tag. Only kept while the node has no owner.
@@ -112,6 +114,7 @@ impl From<ServiceRow> for Entry {
         let weight = row.weights.map_or(1, |weights| weights.passing);
         let ports = row.ports.filter(|ports| !ports.is_empty());
         Self {
+            service: row.service.as_str().into(),
             is_synced: meta.contains_key(NAMESPACE_META),
             origin: meta.get(NAMESPACE_META).map(|namespace| {
                 Box::new((namespace.clone(), tags.first().cloned().unwrap_or_default()))
@@ -130,6 +133,7 @@ impl Entry {
         let (name, tags, weight) = (&template.name, &template.tags, u64::from(template.weight));
         let (address, port, meta) = (&instance.address, instance.port(), instance.meta());
         Self {
+            service: name.as_str().into(),
             is_synced: true,
             origin: None,
             content: hash((name, address, port, tags, meta, weight)),
@@ -228,8 +232,8 @@ pub(super) enum Operation {
     SetCheck(Arc<Instance>),
     /// With the IDs of the instance and of the check.
     DeleteCheck(Arc<str>, String),
-    /// Also deletes the instance's checks.
-    Deregister(Arc<str>),
+    /// With the instance's ID, and the name of its service, which Consul requires. Also deletes its checks.
+    Deregister(Arc<str>, Box<str>),
     /// With the name of the session.
     SetHeartbeat(String),
     DeleteHeartbeat,
@@ -240,7 +244,7 @@ impl Operation {
     pub(super) fn instance_id(&self) -> Option<&Arc<str>> {
         match self {
             Self::Register(instance, _) | Self::SetCheck(instance) => Some(&instance.id),
-            Self::DeleteCheck(id, _) | Self::Deregister(id) => Some(id),
+            Self::DeleteCheck(id, _) | Self::Deregister(id, _) => Some(id),
             Self::SetHeartbeat(_) | Self::DeleteHeartbeat | Self::DeleteNode => None,
         }
     }
@@ -273,8 +277,8 @@ impl Operation {
                 }}})
             }
             Self::DeleteCheck(_, id) => delete_check(id),
-            Self::Deregister(id) => {
-                json!({"Service": {"Verb": "delete", "Node": node, "Service": {"ID": id}}})
+            Self::Deregister(id, name) => {
+                json!({"Service": {"Verb": "delete", "Node": node, "Service": {"ID": id, "Service": name}}})
             }
             Self::SetHeartbeat(session) => json!({"Check": {"Verb": "set", "Check": {
                 "Node": node, "CheckID": HEARTBEAT_CHECK, "Name": "Kubernetes Catalog Sync",

@@ -422,7 +422,9 @@ impl Planner {
         let entry = self.registered.as_ref().and_then(|it| it.instances.get(id));
         let Some((_, instance)) = self.wanted.get(id).and_then(|claims| claims.first()) else {
             let stale = entry.filter(|entry| entry.is_synced);
-            return Vec::from_iter(stale.map(|_| Operation::Deregister(Arc::clone(id))));
+            return Vec::from_iter(
+                stale.map(|entry| Operation::Deregister(Arc::clone(id), entry.service.clone())),
+            );
         };
         let mut all = Vec::new();
         let differs = !entry.is_some_and(|entry| entry.matches(instance));
@@ -476,7 +478,7 @@ fn apply(registered: &mut Registered, operation: &Operation) {
                 entry.checks.retain(|(other, _)| other != check);
             }
         }
-        Operation::Deregister(id) => drop(instances.remove(id)),
+        Operation::Deregister(id, _) => drop(instances.remove(id)),
         Operation::SetHeartbeat(session) => registered.heartbeat = Some((session.clone(), true)),
         Operation::DeleteHeartbeat => registered.heartbeat = None,
         Operation::DeleteNode => *registered = Registered::default(),

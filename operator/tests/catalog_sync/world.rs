@@ -93,6 +93,7 @@ impl Catalog {
                 self.node["ModifyIndex"] = json!(index + 1);
             }
             ("Node", "delete") => *self = Self::default(),
+            ("Service", _) if row["Service"].is_null() => return Err("Must provide service name"),
             ("Service", "set") if self.denied == Some(text(&row["Service"])) => {
                 return Err("Permission denied");
             }

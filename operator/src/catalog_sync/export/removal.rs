@@ -14,7 +14,7 @@ pub fn removal(registered: &Registered, owner: &str) -> Vec<Transaction> {
     let entries = registered.instances.iter();
     let own = entries.filter(|(_, entry)| entry.is_synced);
     let own: Vec<_> = own
-        .map(|(id, _)| Operation::Deregister(Arc::clone(id)))
+        .map(|(id, entry)| Operation::Deregister(Arc::clone(id), entry.service.clone()))
         .collect();
     let operations = match own.len() == registered.instances.len() {
         true => vec![Operation::DeleteNode],
