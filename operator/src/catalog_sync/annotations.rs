@@ -16,9 +16,12 @@ pub(super) const SYNC: &str = "service-sync";
 /// Meta key that every instance of a sync has.
 pub(super) const NAMESPACE_META: &str = "external-k8s-ns";
 
+const SOURCE_META: &str = "external-source";
 const NAME_BYTES_MAX: usize = 255;
 /// Limit for tags and meta together, so that several instances always fit into one transaction.
 const TAGS_AND_META_BYTES_MAX: usize = 16 << 10;
+/// Consul takes 64 keys, of which the sync needs up to 6 for the origin of an instance.
+const STRICT_META_KEYS_MAX: usize = 58;
 
 /// What all instances of a Service have in common.
 #[derive(Debug, PartialEq, Eq)]
@@ -36,6 +39,35 @@ pub(super) enum DefaultPort {
     First,
     Named(String),
     Number(u16),
+}
+
+impl Template {
+    /// Removes the meta that Consul forbids and our agents accept. Returns the failure, if there is any.
+    pub(super) fn drop_forbidden_meta(&mut self) -> Option<String> {
+        let (mut kept, mut dropped) = (0, Vec::new());
+        self.meta.retain(|key, value| {
+            if key == NAMESPACE_META || key == SOURCE_META {
+                return true;
+            }
+            let is_allowed = kept < STRICT_META_KEYS_MAX
+                && (1..=128).contains(&key.len())
+                && key
+                    .chars()
+                    .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+                && !key.starts_with("consul-")
+                && value.len() <= 512;
+            if is_allowed {
+                kept += 1;
+            } else {
+                dropped.push(key.clone());
+            }
+            is_allowed
+        });
+        (!dropped.is_empty()).then(|| format!(
+"the meta {:?} is left out, because Consul forbids it: use at most {STRICT_META_KEYS_MAX} ports and annotations {PREFIX}service-meta-*, keys of letters, digits, '-' and '_' without the prefix \"consul-\", and values of up to 512 bytes",
+excerpt(&dropped.join(", "))
+))
+    }
 }
 
 /// None if the Service is not to be registered, or cannot be. Adds what is wrong to `failures`.
@@ -146,7 +178,7 @@ fn default_name(settings: &ToConsul, key: &Key) -> String {
 
 fn meta(key: &Key, service: &Service) -> BTreeMap<String, String> {
     let mut meta = BTreeMap::from([
-        ("external-source".to_owned(), "kubernetes".to_owned()),
+        (SOURCE_META.to_owned(), "kubernetes".to_owned()),
         (NAMESPACE_META.to_owned(), key.namespace.clone()),
     ]);
     for port in &service.ports {

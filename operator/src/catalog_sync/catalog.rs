@@ -19,6 +19,8 @@ const READINESS_CHECK: &str = "Kubernetes Readiness Check";
 pub(super) const OPERATIONS_MAX: usize = 63;
 /// Size of a transaction after which no instance is added. Consul takes 512 KiB by default.
 const FULL_BYTES: usize = 256 << 10;
+/// Beginning of the response to a write that the state quota refuses. Its status, 500, also means an unknown outcome.
+const QUOTA_EXCEEDED: &str = "state quota exceeded: ";
 
 /// The node of a sync with everything on it.
 #[derive(Debug, Clone, Default)]
@@ -324,6 +326,11 @@ impl Transaction {
         self.operations.push(operation);
     }
 
+    pub(super) fn registers(&self, id: &Arc<str>) -> bool {
+        let mut all = self.operations.iter();
+        all.any(|one| matches!(one, Operation::Register(instance, _) if instance.id == *id))
+    }
+
     /// The body of the request.
     pub fn body(&self) -> String {
         format!("{}]", self.body)
@@ -339,6 +346,9 @@ pub struct Outcome {
     /// The optional field for which Consul refused the whole request.
     #[serde(skip)]
     pub(super) unknown: Option<OptionalField>,
+    /// The message with which the state quota refused the whole request.
+    #[serde(skip)]
+    pub(super) over_quota: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -364,8 +374,14 @@ pub enum OptionalField {
 }
 
 impl Outcome {
-    /// The outcome for a response with status 400, if it names a field that the sync can do without.
-    pub fn of_unknown_field(response: &str) -> Option<Self> {
+    /// The outcome for a request that was refused as a whole, if the sync can leave out the cause.
+    pub fn of_refusal(response: &str) -> Option<Self> {
+        if response.starts_with(QUOTA_EXCEEDED) {
+            return Some(Self {
+                over_quota: Some(response.to_owned()),
+                ..Self::default()
+            });
+        }
         let field = match response.split_once("unknown field ")?.1.split('"').nth(1)? {
             "Ports" => OptionalField::Ports,
             "SessionName" => OptionalField::SessionName,
@@ -379,6 +395,9 @@ impl Outcome {
 
     /// Consul's first reason, if it refused the transaction.
     pub fn first_error(&self) -> Option<&str> {
-        Some(&self.errors.as_ref()?.first()?.what)
+        let first = self.errors.iter().flatten().next();
+        first
+            .map(|error| error.what.as_str())
+            .or(self.over_quota.as_deref())
     }
 }

@@ -54,6 +54,14 @@ pub enum Step {
     Done,
 }
 
+/// A change of one instance that Consul refused.
+#[derive(Debug)]
+struct Refusal {
+    reason: String,
+    /// Whether its existing check still follows the pod.
+    allows_status: bool,
+}
+
 /// The state of one sync from Kubernetes to the catalog.
 #[derive(Debug)]
 pub struct Planner {
@@ -77,8 +85,10 @@ pub struct Planner {
     invalid: BTreeMap<Key, Vec<String>>,
     /// IDs that several Services ask for with different ports.
     contested: BTreeSet<Id>,
-    /// What Consul refused, with its reason. It is left out until it changes or is retried.
-    refused: BTreeMap<Id, String>,
+    /// Refused changes are left out until their Service changes or they are retried.
+    refused: BTreeMap<Id, Refusal>,
+    /// Services with a refused registration. They are tried again without the meta that Consul forbids.
+    strict_meta: BTreeSet<Key>,
 }
 
 impl Planner {
@@ -99,6 +109,7 @@ impl Planner {
             invalid: BTreeMap::new(),
             contested: BTreeSet::new(),
             refused: BTreeMap::new(),
+            strict_meta: BTreeSet::new(),
         }
     }
 
@@ -122,6 +133,7 @@ impl Planner {
     pub fn retry_refused(&mut self) {
         // Other Services may have made room.
         self.objects.changed.extend(self.invalid.keys().cloned());
+        self.strict_meta.clear();
         let refused = std::mem::take(&mut self.refused);
         refused.keys().for_each(|id| self.compare(id));
     }
@@ -184,6 +196,9 @@ impl Planner {
             self.unknown.push(field);
             return Ok(());
         }
+        if let Some(reason) = &outcome.over_quota {
+            return self.refuse_additions(&transaction, reason);
+        }
         let mut errors = outcome.errors.unwrap_or_default();
         errors.sort_by_key(|error| error.op_index);
         for error in &errors {
@@ -194,10 +209,14 @@ impl Planner {
                 self.forget_catalog();
                 return Err(Error::Refused(excerpt(&error.what)));
             };
-            self.refused
-                .entry(Arc::clone(id))
-                .or_insert(excerpt(&error.what));
-            self.compare(id);
+            let is_registration = transaction.registers(id);
+            self.refuse(id, &error.what, is_registration);
+            if is_registration
+                && let Some((key, _)) = self.wanted.get(id).and_then(|claims| claims.first())
+                && self.strict_meta.insert(key.clone())
+            {
+                self.objects.changed.insert(key.clone());
+            }
         }
         let Some(registered) = self.registered.as_mut().filter(|_| errors.is_empty()) else {
             return Ok(());
@@ -218,6 +237,36 @@ impl Planner {
             .filter_map(Operation::instance_id);
         ids.for_each(|id| self.compare(id));
         Ok(())
+    }
+
+    /// Leaves out the operations that need room in the state, so that the quota holds up no others.
+    fn refuse_additions(&mut self, transaction: &Transaction, reason: &str) -> Result<(), Error> {
+        let additions = transaction.operations.iter().filter(|one| match one {
+            Operation::Register(..) => true,
+            Operation::SetCheck(instance) => self.status_change(&instance.id).is_none(),
+            _ => false,
+        });
+        let ids: Vec<Id> = additions
+            .filter_map(Operation::instance_id)
+            .cloned()
+            .collect();
+        if ids.is_empty() {
+            return Err(Error::Refused(excerpt(reason)));
+        }
+        ids.iter().for_each(|id| self.refuse(id, reason, true));
+        Ok(())
+    }
+
+    /// Records a refusal. The first reason is kept, because later ones follow from it.
+    fn refuse(&mut self, id: &Id, reason: &str, allows_status: bool) {
+        self.refused
+            .entry(Arc::clone(id))
+            .and_modify(|refusal| refusal.allows_status &= allows_status)
+            .or_insert_with(|| Refusal {
+                reason: excerpt(reason),
+                allows_status,
+            });
+        self.compare(id);
     }
 
     /// Number of instances that are registered as wanted.
@@ -253,7 +302,7 @@ impl Planner {
             );
         }
         let mut reported = BTreeSet::new();
-        for (id, reason) in &self.refused {
+        for (id, Refusal { reason, .. }) in &self.refused {
             let message = format!("Consul refused the change: {reason}");
             match self.wanted.get(id).map(|claims| &claims[0].0) {
                 Some(key) if reported.insert(key) => all.insert(about(key, message)),
@@ -334,7 +383,9 @@ impl Planner {
     /// Computes the instances of one Service again.
     fn compute(&mut self, key: Key) {
         let inputs = self.objects.inputs(&self.settings, &key);
-        let (mut all, mut failures) = inputs.as_ref().map(instances).unwrap_or_default();
+        let has_strict_meta = self.strict_meta.contains(&key);
+        let computed = inputs.map(|inputs| instances(&inputs, has_strict_meta));
+        let (mut all, mut failures) = computed.unwrap_or_default();
         let (before, bytes_before) = self.ids_of.remove(&key).unwrap_or_default();
         self.bytes -= bytes_before;
         let (room, mut bytes) = (SERVICE_BYTES_MAX.min(SYNC_BYTES_MAX - self.bytes), 0);
@@ -405,9 +456,13 @@ impl Planner {
                 .is_some_and(|entry| !entry.is_synced)
         {
             let reason = format!("somebody else has registered {id:?} on this node; deregister it");
-            self.refused.insert(Arc::clone(id), reason);
+            let refusal = Refusal {
+                reason,
+                allows_status: false,
+            };
+            self.refused.insert(Arc::clone(id), refusal);
         }
-        if !self.refused.contains_key(id) && !self.operations(id).is_empty() {
+        if !self.operations(id).is_empty() {
             let set = if is_wanted {
                 &mut self.to_write
             } else {
@@ -417,8 +472,22 @@ impl Planner {
         }
     }
 
-    /// The difference for one instance.
+    /// The update of an existing check whose status is outdated.
+    fn status_change(&self, id: &Id) -> Option<Operation> {
+        let entry = self.registered.as_ref()?.instances.get(id)?;
+        let (_, instance) = self.wanted.get(id)?.first()?;
+        let outdated = (instance.check_id(), !instance.is_ready?);
+        entry
+            .checks
+            .contains(&outdated)
+            .then(|| Operation::SetCheck(Arc::clone(instance)))
+    }
+
+    /// The difference for one instance, without the changes that were refused.
     fn operations(&self, id: &Id) -> Vec<Operation> {
+        if let Some(refusal) = self.refused.get(id) {
+            return Vec::from_iter(self.status_change(id).filter(|_| refusal.allows_status));
+        }
         let entry = self.registered.as_ref().and_then(|it| it.instances.get(id));
         let Some((_, instance)) = self.wanted.get(id).and_then(|claims| claims.first()) else {
             let stale = entry.filter(|entry| entry.is_synced);

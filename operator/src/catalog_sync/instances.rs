@@ -88,14 +88,20 @@ impl Instance {
 }
 
 /// The instances, each ID once, and what is wrong with the Service.
-pub(super) fn instances(inputs: &Inputs<'_>) -> (Vec<Instance>, Vec<String>) {
+pub(super) fn instances(
+    inputs: &Inputs<'_>,
+    has_strict_meta: bool,
+) -> (Vec<Instance>, Vec<String>) {
     let Inputs {
         settings, service, ..
     } = inputs;
     let mut failures = Vec::new();
-    let Some(template) = template(settings, inputs.key, service, &mut failures) else {
+    let Some(mut template) = template(settings, inputs.key, service, &mut failures) else {
         return (Vec::new(), failures);
     };
+    if has_strict_meta {
+        failures.extend(template.drop_forbidden_meta());
+    }
     let template = &Arc::new(template);
     let number = |port: &ServicePort| match service.kind {
         Kind::NodePort => port.node_port,

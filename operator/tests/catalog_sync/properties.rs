@@ -260,3 +260,31 @@ fn a_service_beyond_the_size_limits_is_cut_and_reported() {
         assert_eq!(sync.failures().len(), 1);
     }
 }
+
+#[test]
+fn a_refused_registration_keeps_no_dead_pod_passing() {
+    for is_full in [true, false] {
+        let kubernetes = Kubernetes {
+            services: [(0, 0)].into(),
+            slices: [(0, (0, [(1, true), (2, true)].into()))].into(),
+        };
+        let (mut catalog, mut sync) =
+            (Catalog::default(), planner(OWNER, &kubernetes, KINDS.len()));
+        catalog.settle(&mut sync);
+        (catalog.is_full, catalog.denied) = (is_full, (!is_full).then(|| "n0".to_owned()));
+        let mut tagged = service(0, 0);
+        tagged["metadata"]["annotations"]["consul.hashicorp.com/service-tags"] = json!("new");
+        let objects = [tagged, slice(0, &(0, [(1, false), (3, true)].into()))];
+        for kind in KINDS {
+            list(&mut sync, &settings(), kind, &objects);
+        }
+        assert_eq!(catalog.settle(&mut sync), Step::Done);
+        assert_eq!(catalog.instances(), ["n0 10.0.0.1:8080 critical"]);
+        assert_eq!(sync.failures().len(), 1);
+
+        (catalog.is_full, catalog.denied) = (false, None);
+        sync.retry_refused();
+        catalog.settle(&mut sync);
+        assert_eq!((catalog.instances().len(), sync.failures().len()), (2, 0));
+    }
+}

@@ -94,7 +94,7 @@ fn run(mut scenario: Scenario) {
             checks: by(&registered.checks, "CheckID"),
             denied: registered.denied.clone(),
             unknown: registered.unknown.clone(),
-            log: Vec::new(),
+            ..Catalog::default()
         };
         let mut planner =
             export::Planner::new(settings.clone(), OWNER.to_owned(), spec.adopt_existing);

@@ -32,6 +32,8 @@ pub(crate) struct Catalog {
     pub(crate) checks: BTreeMap<String, Value>,
     /// Service name that the token may not write.
     pub(crate) denied: Option<String>,
+    /// Whether the quota refuses transactions that add an instance.
+    pub(crate) is_full: bool,
     /// Fields that this Consul does not know.
     pub(crate) unknown: Vec<String>,
     /// The operations that were carried out, such as `set Service ID`.
@@ -62,7 +64,7 @@ impl Catalog {
         {
             // In the words of Consul 1.7.
             let response = format!("Failed to parse body: json: unknown field {field:?}");
-            return Outcome::of_unknown_field(&response).unwrap();
+            return Outcome::of_refusal(&response).unwrap();
         }
         let mut next = self.clone();
         let results = operations.iter().map(|one| next.operate(one)).enumerate();
@@ -71,6 +73,14 @@ impl Catalog {
         let errors: Vec<Value> = errors.collect();
         if !errors.is_empty() {
             return typed(&json!({"Errors": errors}));
+        }
+        if self.is_full
+            && next
+                .services
+                .keys()
+                .any(|id| !self.services.contains_key(id))
+        {
+            return Outcome::of_refusal("state quota exceeded: nothing was written").unwrap();
         }
         *self = next;
         typed(&json!({"Results": [{"Node": self.node}]}))
@@ -96,6 +106,9 @@ impl Catalog {
             ("Service", _) if row["Service"].is_null() => return Err("Must provide service name"),
             ("Service", "set") if self.denied == Some(text(&row["Service"])) => {
                 return Err("Permission denied");
+            }
+            ("Service", "set") if row["Meta"]["a.b"].is_string() => {
+                return Err("Invalid Service Meta");
             }
             ("Service", "set") => drop(self.services.insert(id.clone(), row.clone())),
             ("Service", "delete") => {

@@ -149,8 +149,8 @@ impl Consul {
         let reply = self
             .send(Method::PUT, "/v1/txn", transaction.body())
             .await?;
-        if reply.status == StatusCode::BAD_REQUEST
-            && let Some(outcome) = Outcome::of_unknown_field(&String::from_utf8_lossy(&reply.body))
+        if matches!(reply.status.as_u16(), 400 | 500)
+            && let Some(outcome) = Outcome::of_refusal(&String::from_utf8_lossy(&reply.body))
         {
             return Ok(outcome);
         }

@@ -95,3 +95,16 @@ expect:
     - web 192.0.2.1:80
   failures:
     - 'Service shop/b: Service shop/a has the same name'
+---
+fact: Meta that Consul forbids takes no service out of the catalog.
+spec: {toConsul: {}}
+kubernetes:
+  - kind: Service
+    metadata:
+      name: web
+      annotations: {consul.hashicorp.com/service-meta-a.b: x, consul.hashicorp.com/service-meta-team: shop}
+    spec: {externalIPs: [10.0.0.1], ports: [{port: 80}]}
+expect:
+  instances: [web-shop 10.0.0.1:80]
+  fields: {web-shop-eb33e6c8b9a8: {Meta: {team: shop}}}
+  failures: ['the meta "a.b" is left out']
