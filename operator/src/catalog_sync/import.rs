@@ -134,6 +134,20 @@ pub struct Planner {
     cluster: Option<String>,
 }
 
+impl Plan {
+    /// Turns the writes that the API server has refused into failures, and forgets refusals of outdated writes.
+    pub fn skip_refused(&mut self, refused: &mut Vec<(Write, String)>) {
+        refused.retain(|(write, _)| self.writes.contains(write));
+        self.writes
+            .retain(|write| refused.iter().all(|(other, _)| other != write));
+        self.failures
+            .extend(refused.iter().map(|(write, reason)| Failure {
+                subject: Subject::Catalog(format!("service {:?}", write.service)),
+                message: format!("the API server refused it: {reason}"),
+            }));
+    }
+}
+
 impl Planner {
     /// None if this direction is off. `domain` is that of Consul's DNS.
     pub fn new(sync: &Key, spec: &ConsulCatalogSyncSpec, domain: &str) -> Option<Self> {

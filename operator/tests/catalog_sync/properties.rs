@@ -288,3 +288,20 @@ fn a_refused_registration_keeps_no_dead_pod_passing() {
         assert_eq!((catalog.instances().len(), sync.failures().len()), (2, 0));
     }
 }
+
+#[test]
+fn a_refused_change_of_a_service_does_not_hold_up_its_endpoints() {
+    let spec = typed(&json!({"toKubernetes": {"serviceType": "ClusterIP"}}));
+    let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
+    let catalog = |tag: &str, status: &str| {
+        let service = catalog_service(vec![tag.to_owned()], &[format!("10.0.0.1 80 {status}")]);
+        BTreeMap::from([("db".to_owned(), service)])
+    };
+    let mut namespace = Namespace::default();
+    namespace.settle(&planner, &catalog("old", "passing"));
+    let mut plan = namespace.plan(&planner, &catalog("new", "critical"));
+    let mut refused = vec![(plan.writes[0].clone(), "denied".to_owned())];
+    plan.skip_refused(&mut refused);
+    assert_eq!((plan.writes.len(), plan.failures.len()), (1, 1));
+    assert_eq!(plan.writes[0].kind, import::ObjectKind::EndpointSlice);
+}

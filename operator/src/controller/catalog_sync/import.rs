@@ -25,7 +25,7 @@ use crate::catalog_sync::access::label_value;
 use crate::catalog_sync::import::{
     CatalogService, LiveService, LiveSlice, OWNER_LABEL, ObjectKind, Plan, Planner, Verb, Write,
 };
-use crate::catalog_sync::{Blocker, Change, Failure, Key, Subject, excerpt};
+use crate::catalog_sync::{Blocker, Change, Key, excerpt};
 use crate::driver::kube::{patch_params, post_params};
 use catalog::Catalog;
 
@@ -144,8 +144,7 @@ impl Import<'_> {
 
     /// Carries out plans, for ever.
     async fn write(&self) {
-        // Names of Services, with the reason of the API server.
-        let mut refused: BTreeMap<String, String> = BTreeMap::new();
+        let mut refused: Vec<(Write, String)> = Vec::new();
         let (mut retry_at, mut failures) = (Instant::now(), 0);
         loop {
             if Instant::now() >= retry_at {
@@ -157,15 +156,8 @@ impl Import<'_> {
                 self.changed.notified().await;
                 continue;
             };
-            refused.retain(|name, _| plan.writes.iter().any(|write| write.service == *name));
-            plan.writes
-                .retain(|write| !refused.contains_key(&write.service));
+            plan.skip_refused(&mut refused);
             if plan.writes.is_empty() {
-                plan.failures
-                    .extend(refused.iter().map(|(name, reason)| Failure {
-                        subject: Subject::Catalog(format!("service {name:?}")),
-                        message: format!("the API server refused it: {reason}"),
-                    }));
                 self.meter.set_blocker("writes", None);
                 self.meter.catch_up(plan.services, plan.failures);
                 let _ = timeout_at(retry_at, self.changed.notified()).await;
@@ -182,7 +174,7 @@ impl Import<'_> {
                     }
                     Err(kube::Error::Api(status)) if !matches!(status.code, 401 | 429 | 502..) => {
                         self.meter.errors.inc();
-                        refused.insert(write.service.clone(), excerpt(&status.message));
+                        refused.push((write.clone(), excerpt(&status.message)));
                     }
                     Err(error) => {
                         self.meter.set_blocker("writes", Some(error.into()));
