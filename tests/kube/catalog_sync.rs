@@ -187,7 +187,8 @@ fn wait_field(env: &TestEnv, path: &str, pointer: &str, wanted: Value) {
 fn services_and_the_catalog_follow_each_other_until_the_sync_is_turned_off() {
     let env = trusted_env("sync");
     let namespace = &env.namespace;
-    let mut spec = json!({"servers": 1});
+    // The policy of the sync needs the name in lower case.
+let mut spec = json!({"servers": 1, "datacenter": "DC1"});
     spec["catalogSync"] = json!({"toConsul": {}, "toKubernetes": {"serviceType": "ClusterIP"}});
     env.apply("c", spec.clone());
     apply_service(&env, "web", json!({}));

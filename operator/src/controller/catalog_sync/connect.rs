@@ -40,7 +40,9 @@ impl Task {
         let (cluster, mut server) = self.server().await?;
         if server.credentials.management.is_some() {
             let admin = self.client_of(server.clone())?;
-            let token = self.token(&admin, owner, &cluster.spec.datacenter).await?;
+            let token = self
+                .token(&admin, owner, &cluster.spec.agent_datacenter())
+                .await?;
             server.credentials = Arc::new(AgentCredentials {
                 https: server.credentials.https.clone(),
                 management: Some(token),
@@ -168,7 +170,12 @@ impl Task {
             "Rules": acl_rules(&self.spec), "Datacenters": [datacenter],
         });
         let policy: Value = match find_policy(admin, &names).await? {
-            Some(found) if found["Rules"] == policy["Rules"] => found,
+            Some(found)
+                if found["Rules"] == policy["Rules"]
+                    && found["Datacenters"] == policy["Datacenters"] =>
+            {
+                found
+            }
             found => {
                 let id = found.as_ref().and_then(|found| found["ID"].as_str());
                 let path = id.map_or("/v1/acl/policy".to_owned(), |id| {
