@@ -18,7 +18,9 @@ mod token;
 mod verdict;
 
 pub(crate) use content::Content;
-pub(crate) use decide::{Claim, Decision, decide, is_to_delete, owns, ready_cluster, remains};
+pub(crate) use decide::{
+    Claim, Decision, decide, handover, is_to_delete, owns, ready_cluster, remains,
+};
 pub use declared::ObjectKind;
 pub(crate) use declared::{Declared, FINALIZER};
 pub(crate) use requests::{Answer, Request, answer_to_read, answer_to_write};

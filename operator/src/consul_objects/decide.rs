@@ -37,20 +37,20 @@ pub(crate) struct Claim {
     created: Option<Timestamp>,
     /// Whether the object in Consul is the one that it made.
     has_object: bool,
+    /// A deleted resource only hands its object over.
+    is_deleted: bool,
 }
 
 impl Claim {
-    /// The claim of a resource. None if it is being deleted or cannot be read.
+    /// The claim of a resource. None if it cannot be read.
     pub(crate) fn of(kind: ObjectKind, object: &DynamicObject) -> Option<Self> {
-        if object.metadata.deletion_timestamp.is_some() {
-            return None;
-        }
         Declared::read(kind, object).ok().map(|declared| Claim {
             has_object: declared.status.applied_generation > Some(0),
             cluster: declared.content.cluster,
             key: declared.content.key,
             resource: declared.resource,
             created: declared.created,
+            is_deleted: object.metadata.deletion_timestamp.is_some(),
         })
     }
 
@@ -68,10 +68,17 @@ impl Claim {
     }
 }
 
+/// The oldest other resource that wants the same object.
+fn oldest_claim<'a>(declared: &Declared, claims: &'a [Claim]) -> Option<&'a Claim> {
+    let same = claims
+        .iter()
+        .filter(|claim| claim.is_for(declared) && !claim.is_deleted);
+    same.min_by(|one, other| one.age().cmp(&other.age()))
+}
+
 /// The oldest resource for the same object, if it is older than this one.
 fn older_claim<'a>(declared: &Declared, claims: &'a [Claim]) -> Option<&'a Claim> {
-    let same = claims.iter().filter(|claim| claim.is_for(declared));
-    let oldest = same.min_by(|one, other| one.age().cmp(&other.age()))?;
+    let oldest = oldest_claim(declared, claims)?;
     (oldest.age() < (declared.created, declared.resource.as_str())).then_some(oldest)
 }
 
@@ -181,8 +188,17 @@ pub(crate) fn owns(declared: &Declared, found: &Value, claims: &[Claim]) -> bool
     }
     let mut others = claims.iter().filter(|claim| claim.is_for(declared));
     declared.status.applied_generation.is_some()
-        && !others.any(|claim| claim.has_object)
+        && !others.any(|claim| claim.has_object && !claim.is_deleted)
         && is_own(declared, found, claims)
+}
+
+/// Why a deleted resource must not delete its object: another resource is about to take it over. A policy that is
+/// deleted and created again has a new ID, so its tokens would lose it.
+pub(crate) fn handover(declared: &Declared, claims: &[Claim]) -> Option<Verdict> {
+    let successor = &oldest_claim(declared, claims)?.resource;
+    let (kind, title) = (declared.kind.resource().kind, declared.title());
+    let message = format!("waiting until {kind} \"{successor}\" has taken over the {title}");
+    Some(Verdict::waiting("HandingOver", message))
 }
 
 /// The cluster, if it can serve requests for a resource now.

@@ -383,6 +383,41 @@ async fn the_older_of_two_resources_wins() {
 }
 
 #[tokio::test]
+async fn a_renamed_resource_takes_over_its_object_without_a_gap() {
+    let scene = Scene::with(json!({"servers": 1})).await;
+    let entry = json!({"kind": "service-intentions", "name": "db", "entry": intention("deny")});
+    let policy = json!({"name": "kv", "rules": ""});
+    for (kind, spec, path) in [
+        (
+            ObjectKind::ConfigEntry,
+            entry,
+            "/v1/config/service-intentions/db",
+        ),
+        (ObjectKind::Policy, policy, "/v1/acl/policy/name/kv"),
+    ] {
+        scene.make(kind, "old", spec.clone());
+        let id = scene.look(kind, "old").await["consulID"].clone();
+        scene.make(kind, "new", spec);
+        scene.delete(kind, "old");
+        // The cached list of resources lacks the new one.
+        scene.pass(3);
+        scene.worker.reconcile(kind, PLACE.0, "old").await.unwrap();
+        assert_eq!(
+            synced(&scene.get(kind, "old")["status"]).0,
+            "False HandingOver"
+        );
+        let status = scene.look(kind, "new").await;
+        assert_eq!(synced(&status).0, "True Synced");
+        assert_eq!(status["consulID"], id);
+        assert!(scene.look(kind, "old").await.is_null());
+        assert!(scene.read(path).is_object());
+        scene.delete(kind, "new");
+        scene.look(kind, "new").await;
+        assert!(scene.read(path).is_null());
+    }
+}
+
+#[tokio::test]
 async fn resources_say_what_their_cluster_lacks() {
     let scene = Scene::with(unprotected(1)).await;
     scene.make(ObjectKind::Policy, "kv", json!({"rules": ""}));

@@ -14,8 +14,8 @@ use super::super::{publish, removal};
 use super::{ObjectKind, Worker};
 use crate::consul_objects::{
     Answer, Decision, Declared, FINALIZER, Request, Verdict, answer_to_read, answer_to_write,
-    conditions, decide, is_owned, is_to_delete, owns, pause, ready_cluster, remains, renewal_time,
-    secret,
+    conditions, decide, handover, is_owned, is_to_delete, owns, pause, ready_cluster, remains,
+    renewal_time, secret,
 };
 use crate::crd::{ConsulCluster, ConsulObjectStatus, DeletionPolicy, condition};
 use crate::driver::kube::agents::Connection;
@@ -219,6 +219,8 @@ impl<'a> Look<'a> {
                 kind, namespace, ..
             } = &self.declared;
             let connection = self.worker.connection(namespace, cluster).await?;
+            // A successor may have been created together with the deletion.
+            self.worker.claims.expire(namespace, &plural, self.now);
             let claims = self.worker.claims(*kind, namespace).await?;
             // A token that was replaced may still be valid.
             let mut ids = vec![self.status.consul_id.as_deref()];
@@ -227,6 +229,9 @@ impl<'a> Look<'a> {
                 let found = self.find(&connection, id).await?;
                 let found = found.filter(|found| owns(&self.declared, found, &claims));
                 if let Some(found) = found {
+                    if let Some(verdict) = handover(&self.declared, &claims) {
+                        return halt(verdict);
+                    }
                     let request = self.declared.delete_request(&found);
                     self.write(&connection, request).await?;
                 }

@@ -45,6 +45,17 @@ impl<V> Recent<V> {
         value
     }
 
+    /// Forgets a value unless it was read in the current second.
+    pub(super) fn expire(&self, namespace: &str, name: &str, now: Timestamp) {
+        let (mut all, key) = (self.lock(), (namespace.to_owned(), name.to_owned()));
+        if all
+            .get(&key)
+            .is_some_and(|(since, _)| since.as_second() < now.as_second())
+        {
+            all.remove(&key);
+        }
+    }
+
     pub(super) fn forget(&self, namespace: &str, name: &str) {
         self.lock().remove(&(namespace.to_owned(), name.to_owned()));
     }
