@@ -309,7 +309,17 @@ async fn a_token_is_renewed_before_it_expires() {
     assert_eq!(status["consulID"], accessor);
     // Both are valid until the old one expires, and both are deleted with the resource.
     let path = |id: &Value| format!("/v1/acl/token/{}", id.as_str().unwrap());
-    assert!(scene.read(&path(&first)).is_object());
+    scene.change(
+        kind,
+        "app",
+        "serviceIdentities",
+        json!([{"serviceName": "web"}]),
+    );
+    scene.look(kind, "app").await;
+    assert_eq!(
+        scene.read(&path(&first))["ServiceIdentities"][0]["ServiceName"],
+        "web"
+    );
     scene.delete(kind, "app");
     scene.look(kind, "app").await;
     assert_eq!(scene.read(&path(&first)), Value::Null);

@@ -185,6 +185,7 @@ impl<'a> Look<'a> {
             let id = self.status.consul_id.as_deref();
             let request = self.declared.write_request(found.as_ref(), id);
             self.write(&connection, request).await?;
+            self.update_previous_token(&connection).await?;
             let id = self.status.consul_id.as_deref();
             found = self.find(&connection, id).await?;
             if found.is_some() {
@@ -238,6 +239,19 @@ impl<'a> Look<'a> {
             }
         }
         self.set_finalizer(false).await?;
+        Ok(())
+    }
+
+    /// Applies a changed spec to the token that was replaced, which pods may use until it expires.
+    async fn update_previous_token(&self, connection: &Connection) -> Result<(), Halt> {
+        let id = self.status.previous_id.as_deref();
+        if id.is_some()
+            && self.declared.status.applied_generation != Some(self.declared.generation)
+            && let Some(previous) = self.find(connection, id).await?
+        {
+            let request = self.declared.write_request(Some(&previous), id);
+            self.write(connection, request).await?;
+        }
         Ok(())
     }
 
