@@ -287,7 +287,11 @@ fn last_words(pod: &Pod) -> Option<&str> {
 
 /// Why a pod failed: the error in its report, or the last line of its log.
 fn failure(pod: &Pod) -> Option<String> {
-    let (end, said) = (terminated(pod)?, last_words(pod)?);
+    let end = terminated(pod)?;
+    let Some(said) = last_words(pod) else {
+        let text = "the Job's pod was OOMKilled: raise its memory limit";
+        return (end.reason.as_deref() == Some("OOMKilled")).then(|| text.to_owned());
+    };
     let Ok(progress) = serde_json::from_str::<Progress>(said) else {
         return Some(last_line(said));
     };

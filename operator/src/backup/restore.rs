@@ -50,6 +50,8 @@ pub(crate) struct Input<'a> {
     pub job: JobStatus,
     /// Agent image.
     pub image: Option<&'a str>,
+    /// Why the API server has just refused to create the Job.
+    pub refusal: Option<String>,
     /// Current time.
     pub now: Timestamp,
 }
@@ -244,6 +246,9 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> (Summary, JobA
     if let Some(why) = lacks_memory(input, cluster, status) {
         return waits(NOT_ENOUGH_MEMORY, why);
     }
+    if let Some(why) = input.refusal.clone() {
+        return waits("JobRefused", why);
+    }
     status.location = Some(location.location());
     let request = JobRequest {
         job_owner: job_owner(input.restore),
@@ -406,6 +411,7 @@ mod tests {
             others: &[],
             job: JobStatus::Absent,
             image: None,
+            refusal: None,
             now: Timestamp::UNIX_EPOCH,
         };
         let with_limit = |memory: &str| {

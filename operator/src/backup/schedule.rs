@@ -25,6 +25,8 @@ const FAILED_MAX: usize = 10;
 const RETIRED_AT_ONCE: usize = 10;
 /// Maximum delay, because the clock may be changed.
 const SLEEP_MAX: Duration = Duration::from_secs(600);
+/// Delay after the API server has refused a snapshot.
+const AFTER_REFUSAL: Duration = Duration::from_secs(10);
 /// Maximum number of missed times to go through. After more than that, the current time is used.
 const MISSED_MAX: usize = 1000;
 
@@ -36,6 +38,8 @@ pub(crate) struct Input<'a> {
     pub made: &'a [ConsulSnapshot],
     /// Whether its cluster hibernates.
     pub hibernated: bool,
+    /// Why the API server has just refused to create the snapshot.
+    pub refusal: Option<String>,
     /// Current time.
     pub now: Timestamp,
 }
@@ -173,6 +177,11 @@ pub(crate) fn decide(input: &Input<'_>) -> Decision {
             again = Some(until_next(&cron, input.now).unwrap_or(SLEEP_MAX));
             let text = format!("skipping snapshots: {}", hibernated(&spec.cluster));
             summary(JobPhase::Completed, "ClusterHibernated", text)
+        }
+        Ok(_) if let Some(why) = &input.refusal => {
+            status.failures = status.failures.saturating_add(1);
+            again = Some(AFTER_REFUSAL);
+            summary(JobPhase::Failed, "SnapshotRefused", why.clone())
         }
         Ok(cron) => {
             let created = metadata.creation_timestamp.as_ref().map(|time| time.0);

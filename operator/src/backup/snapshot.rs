@@ -32,6 +32,8 @@ pub(crate) struct Input<'a> {
     pub image: Option<&'a str>,
     /// Snapshots of the same schedule to delete after this one is verified.
     pub expired: Vec<ExpiredSnapshot>,
+    /// Why the API server has just refused to create the Job.
+    pub refusal: Option<String>,
     /// Current time.
     pub now: Timestamp,
 }
@@ -116,6 +118,10 @@ pub(crate) fn decide(input: &Input<'_>) -> Decision {
         };
     }
     let mut status = before;
+    // The write of the status may have failed after the Job was created.
+    if status.file.is_none() && !matches!(input.job, JobStatus::Absent | JobStatus::Foreign) {
+        note_start(input, &mut status);
+    }
     let mut forget = Vec::new();
     let (summary, action) = match &input.job {
         _ if let Some(recorded) = once::recorded_result(input.snapshot) => {
@@ -226,6 +232,12 @@ fn absent(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> (Summary, Job
             JobAction::Nothing,
         );
     };
+    if let Some(why) = input.refusal.clone() {
+        return (
+            summary(JobPhase::Pending, "JobRefused", why),
+            JobAction::Nothing,
+        );
+    }
     let location = location(input.snapshot);
     let mut flags = Vec::new();
     if spec.destination.pvc.is_some() {
@@ -234,10 +246,7 @@ fn absent(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> (Summary, Job
     for expired in &input.expired {
         flags.push(format!("-delete={}", expired.location.argument()));
     }
-    status.file = Some(location.file.clone());
-    status.location = Some(location.location());
-    status.start_time = status.start_time.clone().or(Some(Time(input.now)));
-    status.cluster_id = cluster.status.as_ref().and_then(|s| s.cluster_id.clone());
+    note_start(input, status);
     let request = JobRequest {
         job_owner: job_owner(input.snapshot),
         cluster,
@@ -256,6 +265,16 @@ fn absent(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> (Summary, Job
         summary(JobPhase::Running, "JobCreated", text),
         JobAction::Create(job::job(&request)),
     )
+}
+
+fn note_start(input: &Input<'_>, status: &mut ConsulSnapshotStatus) {
+    let location = location(input.snapshot);
+    status.location = Some(location.location());
+    status.file = Some(location.file);
+    status.start_time.get_or_insert(Time(input.now));
+    status.cluster_id = input
+        .cluster
+        .and_then(|cluster| cluster.status.as_ref()?.cluster_id.clone());
 }
 
 fn succeeded(

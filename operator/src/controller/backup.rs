@@ -229,22 +229,27 @@ impl Worker {
         let job = self.job(namespace, &job_owner, &before.conditions).await?;
         let expired = self.expired(namespace, &found, &job).await?;
         let target = cluster.as_ref().filter(|_| !before.phase.is_final());
-        let decision = snapshot::decide(&snapshot::Input {
+        let mut input = snapshot::Input {
             snapshot: &found,
             cluster: cluster.as_ref(),
             foreign_service: self.foreign_service(namespace, target).await?,
             image: self.image(cluster.as_ref()),
             job,
             expired,
+            refusal: None,
             now: (self.now)(),
-        });
+        };
+        let mut decision = snapshot::decide(&input);
         match &decision.action {
             snapshot::JobAction::Nothing => {}
             snapshot::JobAction::Create(job) => {
-                self.create_job(namespace, cluster.as_ref(), job.clone())
-                    .boxed()
-                    .await?;
-                tracing::info!(namespace, snapshot = name, "snapshot started");
+                let created = self.create_job(namespace, cluster.as_ref(), job.clone());
+                input.refusal = refusal_of("Job", created.boxed().await)?;
+                if input.refusal.is_some() {
+                    decision = snapshot::decide(&input);
+                } else {
+                    tracing::info!(namespace, snapshot = name, "snapshot started");
+                }
             }
             snapshot::JobAction::Delete { uid } => {
                 self.delete_job(namespace, &job::name(&job_owner), uid)
@@ -335,15 +340,21 @@ impl Worker {
             .made(namespace, found.metadata.uid.as_deref().unwrap_or_default())
             .await?;
         let cluster = self.cluster(namespace, &found.spec.cluster).await?;
-        let mut decision = schedule::decide(&schedule::Input {
+        let mut input = schedule::Input {
             schedule: &found,
             made: &made,
             hibernated: cluster.as_ref().is_some_and(hibernates),
+            refusal: None,
             now: (self.now)(),
-        });
+        };
+        let mut decision = schedule::decide(&input);
         if let Some(make) = &decision.make {
             // The name contains the scheduled time, so an existing snapshot is the right one.
-            self.create::<ConsulSnapshot>(namespace, make).await?;
+            let created = self.create::<ConsulSnapshot>(namespace, make).await;
+            input.refusal = refusal_of("ConsulSnapshot", created)?;
+        }
+        if input.refusal.is_some() {
+            decision = schedule::decide(&input);
         }
         self.forget(&self.api(namespace), namespace, &decision.forget)
             .await?;
@@ -387,7 +398,7 @@ impl Worker {
             None => None,
         };
         let job_owner = restore::job_owner(&found);
-        let decision = restore::decide(&restore::Input {
+        let mut input = restore::Input {
             restore: &found,
             cluster: cluster.as_ref(),
             foreign_service: self.foreign_service(namespace, cluster.as_ref()).await?,
@@ -396,14 +407,18 @@ impl Worker {
             others: &self.list(namespace, &ListParams::default()).await?,
             job: self.job(namespace, &job_owner, &status.conditions).await?,
             image: self.image(cluster.as_ref()),
+            refusal: None,
             now: (self.now)(),
-        });
+        };
+        let mut decision = restore::decide(&input);
         match &decision.action {
             restore::JobAction::Nothing => {}
             restore::JobAction::CreateSuspended(job) => {
-                self.create_job(namespace, cluster.as_ref(), job.clone())
-                    .boxed()
-                    .await?
+                let created = self.create_job(namespace, cluster.as_ref(), job.clone());
+                input.refusal = refusal_of("Job", created.boxed().await)?;
+                if input.refusal.is_some() {
+                    decision = restore::decide(&input);
+                }
             }
             restore::JobAction::Resume { uid } => {
                 self.resume(namespace, &job::name(&job_owner), uid).await?;
@@ -687,6 +702,21 @@ impl Worker {
         let api = self.api::<ConsulCluster>(namespace);
         self.write_status(&api, &name, &cluster).await
     }
+}
+
+/// The message for the status, if a quota, a policy or an unreachable webhook keeps an object from being created.
+fn refusal_of(kind: &str, created: Result<(), Error>) -> Result<Option<String>, Error> {
+    let Err(error) = created else { return Ok(None) };
+    if let Error::Api(cause) = &error
+        && let kube::Error::Api(status) = &**cause
+        && error.is_reported(0)
+    {
+        return Ok(Some(format!(
+            "the API server refuses the {kind}: {}",
+            status.message
+        )));
+    }
+    Err(error)
 }
 
 fn is_not_found(error: &kube::Error) -> bool {

@@ -669,3 +669,69 @@ async fn a_job_has_the_settings_of_the_spec_and_is_judged_by_its_agent() {
         scene.snapshot(name).await;
     }
 }
+
+#[tokio::test]
+async fn objects_that_the_api_server_refuses_are_reported_and_fail_the_schedule() {
+    let scene = Scene::new(json!({"servers": 1})).await;
+    scene.make("ConsulSnapshotSchedule", "nightly", nightly(2));
+    scene.pass(60);
+    scene.platform.world().forbidden = "consulsnapshots";
+    let status = scene.schedule().await;
+    assert_eq!(condition(&status, "Stalled"), "True SnapshotRefused");
+    assert_eq!(status["failures"], 1);
+
+    scene.platform.world().forbidden = "jobs";
+    scene.schedule().await;
+    let name = "nightly-20261123-130000";
+    scene.platform.world().edit("consulsnapshots", name)["metadata"]["creationTimestamp"] =
+        json!("2026-11-23T13:00:00Z");
+    assert_eq!(
+        condition(&scene.snapshot(name).await, "Reconciling"),
+        "True JobRefused"
+    );
+    scene.pass(61);
+    scene.snapshot(name).await;
+    assert_eq!(scene.schedule().await["failures"], 1);
+
+    let source = json!({"destination": claim(), "file": "x.snap"});
+    scene.make(
+        "ConsulRestore",
+        "back",
+        json!({"cluster": "demo", "source": source}),
+    );
+    assert_eq!(
+        condition(&scene.restore("back").await, "Reconciling"),
+        "True JobRefused"
+    );
+}
+
+#[tokio::test]
+async fn a_snapshot_names_its_file_although_its_first_status_was_lost() {
+    let scene = Scene::new(json!({"servers": 1})).await;
+    scene.make(
+        "ConsulSnapshot",
+        "now",
+        json!({"cluster": "demo", "destination": claim()}),
+    );
+    let first = scene.snapshot("now").await;
+    scene.platform.world().edit("consulsnapshots", "now")["status"] = Value::Null;
+    let last = scene.take("now", &End::Saved(&[])).await;
+    for field in ["file", "location", "clusterID"] {
+        assert_eq!(last[field], first[field], "{field}");
+    }
+}
+
+#[tokio::test]
+async fn a_pod_that_runs_out_of_memory_says_so() {
+    let scene = Scene::new(json!({"servers": 1})).await;
+    scene.make(
+        "ConsulSnapshot",
+        "now",
+        json!({"cluster": "demo", "destination": claim()}),
+    );
+    scene.snapshot("now").await;
+    let killed = json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}});
+    scene.pod(json!({"containerStatuses": [{"name": "agent", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": killed}]}));
+    let message = scene.snapshot("now").await["message"].to_string();
+    assert!(message.contains("OOMKilled"), "{message}");
+}
