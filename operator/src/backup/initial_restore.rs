@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::job::short;
 use crate::crd::{
-    ConsulCluster, ConsulClusterStatus, ConsulRestore, JobPhase, Restored, condition,
+    ConsulCluster, ConsulClusterStatus, ConsulRestore, JobPhase, RestoreSource, Restored, condition,
 };
 use crate::names;
 
@@ -18,6 +18,16 @@ pub(crate) fn is_open(cluster: &ConsulCluster) -> bool {
         .and_then(|status| status.restored.as_ref())
         .is_some_and(|restored| restored.phase.is_final());
     cluster.spec.restore_from.is_some() && !ended
+}
+
+/// The source in the spec, while the cluster lacks its data: also after a failed restore.
+pub(crate) fn missing_source(cluster: &ConsulCluster) -> Option<&RestoreSource> {
+    let restored = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.restored.as_ref());
+    let is_done = restored.is_some_and(|restored| restored.phase == JobPhase::Completed);
+    cluster.spec.restore_from.as_ref().filter(|_| !is_done)
 }
 
 /// Name of the ConsulRestore. It contains a part of the UID, because a later cluster can have the

@@ -1,5 +1,6 @@
 //! Decides when a schedule takes its next snapshot, and which old ones are deleted. Pure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cronexpr::{Crontab, MakeTimestamp};
@@ -9,10 +10,12 @@ use serde_json::{Value, json};
 
 use super::location::is_same_place;
 use super::snapshot::{self, ExpiredSnapshot};
-use super::{SCHEDULE, SCHEDULE_UID, SCHEDULED_FOR, Summary, conditions, hibernated};
+use super::{
+    SCHEDULE, SCHEDULE_UID, SCHEDULED_FOR, Summary, conditions, hibernated, initial_restore,
+};
 use crate::crd::{
-    ConsulSnapshot, ConsulSnapshotSchedule, ConsulSnapshotScheduleStatus, JobPhase,
-    SnapshotRetention,
+    ConsulCluster, ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule,
+    ConsulSnapshotScheduleStatus, JobPhase, SnapshotRetention,
 };
 use crate::names;
 
@@ -291,12 +294,72 @@ fn snapshot_for(schedule: &ConsulSnapshotSchedule, time: Timestamp) -> Value {
     })
 }
 
+/// Names of the verified snapshots that retention must not delete, because a recovery may depend on them.
+pub(crate) fn protected<'a>(
+    schedule: &ConsulSnapshotSchedule,
+    made: &'a [ConsulSnapshot],
+    clusters: &[ConsulCluster],
+    restores: &[ConsulRestore],
+) -> Vec<&'a str> {
+    let own = clusters
+        .iter()
+        .find(|one| one.metadata.name.as_ref() == Some(&schedule.spec.cluster));
+    let lacks_data = own.and_then(initial_restore::missing_source).is_some();
+    let sources: Vec<_> = restores
+        .iter()
+        .filter(|one| {
+            one.status
+                .as_ref()
+                .is_none_or(|status| !status.phase.is_final())
+        })
+        .map(|one| &one.spec.source)
+        .chain(clusters.iter().filter_map(initial_restore::missing_source))
+        .collect();
+    let test = schedule
+        .status
+        .as_ref()
+        .and_then(|status| status.restore_test.as_ref());
+    let last_restorable = test
+        .filter(|test| test.failures > 0)
+        .and_then(|test| test.last_success.as_deref());
+    let own_id = own.and_then(|own| own.status.as_ref()?.cluster_id.as_deref());
+    let mut cluster_ids: BTreeSet<&str> = own_id.into_iter().collect();
+    let mut names = Vec::new();
+    for one in in_order(made)
+        .into_iter()
+        .filter(|one| phase(one) == JobPhase::Completed)
+    {
+        let id = one
+            .status
+            .as_ref()
+            .and_then(|status| status.cluster_id.as_deref());
+        let is_last_of_earlier_cluster = id.is_some_and(|id| cluster_ids.insert(id));
+        let file = snapshot::location(one).file;
+        let is_source = sources.iter().any(|source| {
+            source.snapshot.as_deref() == Some(name(one))
+                || source
+                    .file
+                    .as_ref()
+                    .is_some_and(|path| path.ends_with(&file))
+        });
+        if lacks_data
+            || is_source
+            || is_last_of_earlier_cluster
+            || last_restorable == Some(name(one))
+        {
+            names.push(name(one));
+        }
+    }
+    names
+}
+
 /// Snapshots that expire when `current` is verified, which counts as one of those that are kept.
 /// Only those in the same place, because the Job has no access to others.
 pub(crate) fn retire(
     retention: &SnapshotRetention,
     made: &[ConsulSnapshot],
     current: &ConsulSnapshot,
+    protected: &[&str],
     now: Timestamp,
 ) -> Vec<ExpiredSnapshot> {
     let all = in_order(made);
@@ -316,7 +379,7 @@ pub(crate) fn retire(
     let good = good
         .into_iter()
         .enumerate()
-        .filter(|(location, s)| *location >= kept || old(s))
+        .filter(|(location, s)| (*location >= kept || old(s)) && !protected.contains(&name(s)))
         .map(|(_, s)| s);
     let failed = failed.into_iter().skip(FAILED_KEPT);
     let mut gone: Vec<_> = good.chain(failed).collect();

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::job::{self, JobOwner, JobRequest, Recipient};
 use super::job_status::{JobStatus, POD_PROBLEM};
 use super::location::Location;
-use super::{SCHEDULE, Summary, conditions, hibernates, not_ready_for_jobs, once};
+use super::{SCHEDULE, Summary, conditions, hibernates, initial_restore, not_ready_for_jobs, once};
 use crate::crd::{ConsulCluster, ConsulSnapshot, ConsulSnapshotStatus, JobPhase};
 use crate::problem::Problem;
 
@@ -232,6 +232,17 @@ fn absent(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> (Summary, Job
             JobAction::Nothing,
         );
     };
+    // A snapshot of the empty cluster would be the schedule's newest one.
+    if initial_restore::is_open(cluster) && job_owner(input.snapshot).schedule.is_some() {
+        let text = format!(
+            "the cluster \"{}\" is being restored from a snapshot",
+            spec.cluster
+        );
+        return (
+            summary(JobPhase::Pending, "ClusterRestoring", text),
+            JobAction::Nothing,
+        );
+    }
     if let Some(why) = input.refusal.clone() {
         return (
             summary(JobPhase::Pending, "JobRefused", why),

@@ -590,9 +590,15 @@ impl Worker {
         let schedule = api.get_opt(schedule).await?;
         // Without its schedule, a snapshot has no retention.
         let schedule = schedule.filter(|schedule| schedule.metadata.uid.as_ref() == Some(uid));
-        Ok(schedule.map_or_else(Vec::new, |schedule| {
-            schedule::retire(&schedule.spec.retention, &made, found, (self.now)())
-        }))
+        let Some(schedule) = schedule else {
+            return Ok(Vec::new());
+        };
+        let all = ListParams::default();
+        let clusters = self.list::<ConsulCluster>(namespace, &all).await?;
+        let restores = self.list::<ConsulRestore>(namespace, &all).await?;
+        let protected = schedule::protected(&schedule, &made, &clusters, &restores);
+        let (retention, now) = (&schedule.spec.retention, (self.now)());
+        Ok(schedule::retire(retention, &made, found, &protected, now))
     }
 
     /// Creates the Job of a snapshot or restore, with the operator's own token if the cluster knows that.

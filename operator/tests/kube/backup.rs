@@ -735,3 +735,31 @@ async fn a_pod_that_runs_out_of_memory_says_so() {
     let message = scene.snapshot("now").await["message"].to_string();
     assert!(message.contains("OOMKilled"), "{message}");
 }
+
+#[tokio::test]
+async fn a_cluster_that_lacks_its_restore_expires_no_snapshot() {
+    let scene = Scene::new(json!({"servers": 1})).await;
+    scene.make("ConsulSnapshotSchedule", "nightly", nightly(1));
+    scene.pass(60);
+    scene.schedule().await;
+    scene
+        .take("nightly-20261123-130000", &End::Saved(&[]))
+        .await;
+    scene
+        .platform
+        .world()
+        .change("restoreFrom", json!({"snapshot": "misspelt"}));
+    scene.pass(60);
+    scene.schedule().await;
+    let name = "nightly-20261123-140000";
+    scene.platform.world().edit("consulsnapshots", name)["metadata"]["creationTimestamp"] =
+        json!("2026-11-23T14:00:00Z");
+    assert_eq!(
+        condition(&scene.snapshot(name).await, "Reconciling"),
+        "True ClusterRestoring"
+    );
+    scene.platform.world().edit("consulclusters", "demo")["status"]["restored"] =
+        json!({"phase": "Failed"});
+    scene.snapshot(name).await;
+    assert!(!scene.arguments().concat().contains("-delete="));
+}

@@ -1,4 +1,4 @@
-use serde_json::json;
+use serde_json::{from_value, json};
 
 use super::*;
 
@@ -108,7 +108,7 @@ fn made(hours: i64, phase: &str) -> ConsulSnapshot {
         "spec": {"cluster": "c", "destination": {"pvc": {"claimName": "keep"}}},
         "status": {"phase": phase, "completionTime": time},
     });
-    serde_json::from_value(value).unwrap()
+    from_value(value).unwrap()
 }
 
 fn gone(count: i32, max_age_hours: Option<i32>, made: &[ConsulSnapshot]) -> Vec<String> {
@@ -119,7 +119,7 @@ fn gone(count: i32, max_age_hours: Option<i32>, made: &[ConsulSnapshot]) -> Vec<
     let mut current = self::made(0, "Pending");
     current.status = None;
     let now = at("2026-11-23T12:00:00Z");
-    let all = retire(&retention, made, &current, now);
+    let all = retire(&retention, made, &current, &[], now);
     all.into_iter().map(|older| older.name).collect()
 }
 
@@ -153,4 +153,35 @@ fn one_job_deletes_a_limited_number_of_snapshots() {
     let gone = gone(1, None, &many);
     assert_eq!(gone.len(), RETIRED_AT_ONCE);
     assert_eq!(gone[0], "s-0050");
+}
+
+#[test]
+fn snapshots_that_a_recovery_may_need_are_protected() {
+    let all = [1, 2, 3, 4, 5, 6].map(|hours| {
+        let mut one = made(hours, "Completed");
+        let id = if hours == 1 { "new" } else { "lost" };
+        one.status.as_mut().unwrap().cluster_id = Some(id.to_owned());
+        one
+    });
+    let spec = json!({"cluster": "c", "schedule": "0 * * * *", "destination": {}});
+    let mut schedule = ConsulSnapshotSchedule::new("s", from_value(spec).unwrap());
+    schedule.status =
+        from_value(json!({"restoreTest": {"lastSuccess": "s-0003", "failures": 1}})).unwrap();
+    let mut cluster = ConsulCluster::new("c", from_value(json!({})).unwrap());
+    cluster.status.get_or_insert_default().cluster_id = Some("new".to_owned());
+    let restores = [
+        (json!({"snapshot": "s-0004"}), JobPhase::Pending),
+        (json!({"file": "s-0005-00000005.snap"}), JobPhase::Running),
+        (json!({"snapshot": "s-0006"}), JobPhase::Completed),
+    ]
+    .map(|(source, phase)| {
+        let spec = json!({"cluster": "c", "source": source});
+        let mut restore = ConsulRestore::new("r", from_value(spec).unwrap());
+        restore.status.get_or_insert_default().phase = phase;
+        restore
+    });
+    assert_eq!(
+        protected(&schedule, &all, &[cluster], &restores),
+        ["s-0002", "s-0003", "s-0004", "s-0005"]
+    );
 }
