@@ -15,7 +15,7 @@ mod sign;
 pub use agent_types::spiffe;
 
 pub use adopt::adopt;
-pub use cert::validate_user_provided;
+pub use cert::{intermediate_validity, validate_user_provided};
 pub use change::{Update, change, change_secondary, current, expire_roots, initialize, sign_with};
 pub(crate) use leaf_cache::Slot;
 pub use leaf_cache::{Leaf, LeafCache, SharedLeaf, needs_renewal, renewal_time};
@@ -34,6 +34,9 @@ pub enum Error {
     /// There is no root yet: no leader has created one.
     #[error("CA is uninitialized and unable to sign certificates yet: no root certificate")]
     Uninitialized,
+    /// The root or intermediate certificate that signs has expired.
+    #[error("the certificate of the CA has expired: `agent status` says how to replace it")]
+    Expired,
     /// The limit on certificate requests is reached.
     #[error("Rate limit reached, try again later")]
     RateLimited,

@@ -14,6 +14,7 @@ mod servers;
 mod sync;
 mod takeover;
 
+use crate::ca::intermediate_validity;
 use crate::leader::autopilot::ServerHealth;
 use crate::node::ClusterObservations;
 use crate::tls::expiry::{ROTATE_CA, date, is_due};
@@ -163,6 +164,26 @@ fn expiring_root(observed: &ClusterObservations, unix_ms: u64) -> Option<Problem
         )),
     }];
     let name = "The root certificate of the service mesh";
+    expiring(Kind::MeshRootExpiry, name, validity, unix_ms, steps)
+        .or_else(|| expiring_intermediate(observed, intermediate_validity(root)?, unix_ms))
+}
+
+fn expiring_intermediate(
+    observed: &ClusterObservations,
+    validity: Validity,
+    unix_ms: u64,
+) -> Option<Problem> {
+    let steps = vec![match &observed.primary {
+        None => Step::agent(
+            "Only the former primary datacenter could renew it. Create a new root:",
+            "connect ca rotate",
+            &["-force"],
+        ),
+        Some(primary) => Step::manual(format!(
+            "The leader's log says why it is not renewed. The leader must reach the primary datacenter {primary}, with a replication token that has operator:write."
+        )),
+    }];
+    let name = "The intermediate certificate of the service mesh";
     expiring(Kind::MeshRootExpiry, name, validity, unix_ms, steps)
 }
 

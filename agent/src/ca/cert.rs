@@ -19,6 +19,7 @@ use x509_parser::x509::X509Name;
 use super::settings::{KeyKind, Settings};
 use super::sign::Signer;
 use super::{Error, spiffe};
+use agent_client::tls::pem::{Validity, validity_of};
 use agent_client::tls::signing_key;
 use agent_state::CaRoot;
 
@@ -209,6 +210,15 @@ pub(super) fn cross_sign(
         ));
     }
     Ok(params.signed_by(&key, &signer.issuer)?.pem())
+}
+
+/// Validity of the intermediate certificate that signs in a secondary datacenter; `None` if the root itself signs.
+pub fn intermediate_validity(root: &CaRoot) -> Option<Validity> {
+    let own = read_cert(&root.root_cert).ok()?;
+    let first = read_cert(root.intermediate_certs.first()?).ok()?;
+    let is_cross_signed_root =
+        parse(&first).ok()?.public_key().raw == parse(&own).ok()?.public_key().raw;
+    validity_of(&first).ok().filter(|_| !is_cross_signed_root)
 }
 
 pub(super) fn uri(text: &str) -> Result<SanType, Error> {

@@ -148,7 +148,9 @@ pub fn expire_roots(store: &Store, now_ms: u64) -> Option<CaCommand> {
     }
     if let [last] = &mut kept[..] {
         // Every certificate in use was issued by this root, so the cross-signed one is not needed any more.
-        last.intermediate_certs.clear();
+        // A promoted secondary still signs with its intermediate certificate, which comes first.
+        let needed = usize::from(cert::intermediate_validity(last).is_some());
+        last.intermediate_certs.truncate(needed);
     }
     Some(CaCommand::Set {
         config: Box::new(CaConfig::clone(store.ca_config()?)),
@@ -200,7 +202,7 @@ pub fn sign_with(
 /// [`Error::Uninitialized`] while there is no CA.
 pub fn current(store: &Store) -> Result<Settings, Error> {
     let row = store.ca_config().ok_or(Error::Uninitialized)?;
-    let mut config = settings::show(&row.config, false);
+    let mut config = settings::show(&row.config, !row.private_key.is_empty());
     config.insert("PrivateKey".to_owned(), row.private_key.clone().into());
     let parsed = settings::read(&config, "").map_err(Error::Settings)?;
     Ok(parsed.settings)
@@ -230,6 +232,11 @@ fn rotate(
     cross_stamp: Stamp,
 ) -> Result<Vec<CaRoot>, Error> {
     let mut new = cert::create_root(settings, cluster_id, root_stamp)?;
+    if new.not_before_ms > root_stamp.now_ms.saturating_add(cert::DRIFT_MS) {
+        return Err(Error::Settings(
+            "RootCert: it is not valid yet: set it after its start date".to_owned(),
+        ));
+    }
     let mut old = rows(store);
     if let Some(known) = old.iter().find(|root| root.id == new.id && root.active) {
         // The user provides the certificate that is already active.
@@ -251,7 +258,7 @@ fn rotate(
             Err(_) if update.without_cross_signing => {}
             Err(error) => {
                 return Err(Error::Settings(format!(
-                    "the current root cannot sign the new one ({error}): ForceWithoutCrossSigning skips this, but clients that do not know the new root yet will fail to connect"
+                    "the current root cannot sign the new one ({error}): ForceWithoutCrossSigning or `agent connect ca rotate -force` skips this, but clients that do not know the new root yet will fail to connect"
                 )));
             }
         }

@@ -157,7 +157,7 @@ pub fn sign_intermediate(
         [SanType::URI(asked)] if asked.as_str().eq_ignore_ascii_case(&name) => {}
         _ => return refuse("CSR must contain the URI of this trust domain, and nothing else"),
     }
-    let signer = Signer::of(root)?;
+    let signer = Signer::valid_at(root, now_ms)?;
     if !signer.is_root {
         return refuse(
             "this datacenter is not the primary: set primary_datacenter to the one that owns the root",

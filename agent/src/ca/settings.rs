@@ -116,7 +116,7 @@ pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettin
         csr_max_concurrent: number(&shown, "CSRMaxConcurrent", 0.0)? as u32,
         key: key_kind(&shown)?,
         private_key: normalize_pem(&private_key),
-        root_cert: normalize_pem(&text(&shown, "RootCert")?),
+        root_cert: root_cert(&mut shown)?,
     };
     if !is_set(&shown, "SkipValidate")? {
         check(&settings)?;
@@ -158,6 +158,9 @@ pub fn show(shown: &str, has_key: bool) -> Map<String, Value> {
     let mut shown: Map<String, Value> = serde_json::from_str(shown).unwrap_or_default();
     if has_key {
         shown.insert("PrivateKey".to_owned(), HIDDEN.into());
+    } else if shown.get("RootCert").is_some_and(|root| root != "") {
+        // A datacenter that has become a secondary no longer uses its own root.
+        shown.remove("RootCert");
     }
     // Go prints maps sorted by key.
     shown.sort_keys();
@@ -218,6 +221,24 @@ fn key_kind(shown: &Map<String, Value>) -> Result<KeyKind, String> {
         ("rsa", _) => Err("RSA key length must be 2048 or 4096 bits".to_owned()),
         _ => Err("private key type must be either 'ec' or 'rsa'".to_owned()),
     }
+}
+
+/// `RootCert` without the private key that a combined PEM file has, also in `shown`: roots are readable without a token.
+fn root_cert(shown: &mut Map<String, Value>) -> Result<String, String> {
+    let given = normalize_pem(&text(shown, "RootCert")?);
+    let (mut public, mut is_in_key) = (String::new(), false);
+    for line in given.split_inclusive('\n') {
+        if line.contains("PRIVATE KEY-----") {
+            is_in_key = line.starts_with("-----BEGIN");
+        } else if !is_in_key {
+            public.push_str(line);
+        }
+    }
+    if public != given {
+        pem::certificates(&public).map_err(|why| format!("RootCert: {why}"))?;
+        shown.insert("RootCert".to_owned(), public.as_str().into());
+    }
+    Ok(public)
 }
 
 /// Trims PEM, and ends it with one newline. Proxies get the certificate in this form.

@@ -147,7 +147,7 @@ pub fn sign(
             "SPIFFE ID in CSR from a different datacenter: {datacenter}, we are {own}"
         ));
     }
-    let signer = Signer::of(root)?;
+    let signer = Signer::valid_at(root, now_ms)?;
     let stamp = Stamp { now_ms, serial };
     let (begin, end) = (
         stamp.not_before_ms(),
@@ -274,6 +274,15 @@ pub(super) struct Signer {
 }
 
 impl Signer {
+    /// Like [`Signer::of`], but fails if the certificate has expired.
+    pub(super) fn valid_at(root: &CaRoot, now_ms: u64) -> Result<Self, Error> {
+        let signer = Self::of(root)?;
+        if signer.not_after_ms <= now_ms {
+            return Err(Error::Expired);
+        }
+        Ok(signer)
+    }
+
     /// # Errors
     /// When no certificate matches the root's signing key.
     pub(super) fn of(root: &CaRoot) -> Result<Self, Error> {

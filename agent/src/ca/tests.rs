@@ -379,3 +379,32 @@ fn the_first_root_verifies_new_certificates_after_four_rotations() {
         }
     }
 }
+
+#[test]
+fn a_private_key_in_the_root_certificate_is_not_published() {
+    let (key, cert) = (
+        include_str!("tests/own-ca.key"),
+        include_str!("tests/own-ca.pem"),
+    );
+    for combined in [format!("{key}{cert}"), format!("{cert}{key}")] {
+        let ca = TestCa::new(json!({"PrivateKey": key, "RootCert": combined}));
+        assert_eq!(ca.root().root_cert, cert);
+        assert!(!ca.store.ca_config().unwrap().config.contains("PRIVATE"));
+    }
+}
+
+#[test]
+fn a_root_signs_only_while_it_is_valid() {
+    let mut ca = TestCa::new(json!({}));
+    let root = TestCa::new(json!({})).root();
+    let config = json!({"PrivateKey": root.signing_key, "RootCert": root.root_cert});
+    let early = ca.set(config, NOW - HOUR_MS).unwrap_err();
+    assert!(early.to_string().contains("not valid yet"), "{early}");
+
+    let domain = spiffe::trust_domain(Uuid::from_u128(5));
+    let csr = request(&spiffe::of_service(&domain, "dc1", "web"))
+        .unwrap()
+        .csr;
+    let late = sign(&csr, &root, &domain, SCOPE, TTL, (root.not_after_ms, 7));
+    assert_eq!(late, Err(Error::Expired));
+}

@@ -363,3 +363,23 @@ fn many_failed_members_are_one_problem() {
     let wanted = "10 members have failed: s10, s11, s12, s13, s14 and 5 more.";
     assert_eq!(found[0].what, wanted);
 }
+
+#[test]
+fn an_expired_intermediate_certificate_is_a_problem() {
+    let expired = || {
+        let mut params = rcgen::CertificateParams::default();
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1);
+        params.not_after = rcgen::date_time_ymd(1970, 1, 2);
+        let key = rcgen::KeyPair::generate().unwrap();
+        params.self_signed(&key).unwrap().pem()
+    };
+    let mut cluster = Cluster::of(3);
+    cluster.observed.roots = roots(NOW + 365 * DAY);
+    let root = Arc::make_mut(&mut cluster.observed.roots[0]);
+    (root.root_cert, root.intermediate_certs) = (expired(), vec![expired()]);
+    let found = cluster.problems();
+    assert!(
+        found[0].what.starts_with("The intermediate certificate"),
+        "{found:?}"
+    );
+}

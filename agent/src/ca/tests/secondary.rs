@@ -293,3 +293,28 @@ fn invalid_requests_for_an_intermediate_are_refused() {
     );
     assert!(matches!(late, Err(Error::Primary(why)) if why.contains("changed meanwhile")));
 }
+
+#[test]
+fn a_datacenter_with_a_user_provided_root_signs_as_a_secondary() {
+    let mut datacenters = Datacenters::new();
+    let (key, cert) = (include_str!("own-ca.key"), include_str!("own-ca.pem"));
+    datacenters.secondary = TestCa::new(json!({"PrivateKey": key, "RootCert": cert}));
+    datacenters.follow(NOW);
+    let root = datacenters.primary.root().root_cert;
+    assert_eq!(verify(&datacenters.leaf(NOW).cert, &[&root], NOW), Ok(()));
+}
+
+#[test]
+fn a_promoted_secondary_signs_after_it_has_removed_an_old_root() {
+    let mut datacenters = Datacenters::new();
+    assert_eq!(
+        datacenters.primary.set(json!({"PrivateKeyBits": 384}), NOW),
+        Ok(true)
+    );
+    datacenters.follow(NOW);
+    let end = NOW + 145 * HOUR_MS;
+    let command = expire_roots(&datacenters.secondary.store, end).unwrap();
+    assert_eq!(datacenters.secondary.apply(command), Outcome::Bool(true));
+    let root = datacenters.primary.root().root_cert;
+    assert_eq!(verify(&datacenters.leaf(end).cert, &[&root], end), Ok(()));
+}

@@ -117,7 +117,7 @@ async fn set_config(args: &[String], io: &mut Io<'_>) -> CommandResult {
 struct RotateFlags {
     #[command(flatten)]
     api: ApiFlags,
-    /// Also replace a root certificate that was supplied as RootCert
+    /// Also replace a root certificate that was supplied as RootCert, or that cannot cross-sign the new one
     #[arg(long)]
     force: Option<bool>,
 }
@@ -146,7 +146,11 @@ async fn rotate(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let key = rcgen::KeyPair::generate_for(algorithm);
     let key = key.map_err(Failure::because("Error generating a key"))?;
     settings.insert("PrivateKey".to_owned(), key.serialize_pem().into());
-    let body = serde_json::json!({"Provider": current["Provider"], "Config": settings});
+    let body = serde_json::json!({
+        "Provider": current["Provider"],
+        "Config": settings,
+        "ForceWithoutCrossSigning": flags::on(flags.force),
+    });
     let path = format!("{PATH}?cas={}", current["ModifyIndex"]);
     let response = client.put(&path, body.to_string()).await;
     let response = response.and_then(Response::success);

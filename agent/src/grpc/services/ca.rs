@@ -86,7 +86,11 @@ fn sign_status(error: Error) -> Status {
     let is = |known: ca::Error| error == known.into();
     match &error {
         Error::Refused(why) if is(ca::Error::RateLimited) => Status::resource_exhausted(why),
-        Error::Refused(why) if !is(ca::Error::Uninitialized) && !is(ca::Error::Disabled) => {
+        Error::Refused(why)
+            if !is(ca::Error::Uninitialized)
+                && !is(ca::Error::Disabled)
+                && !is(ca::Error::Expired) =>
+        {
             Status::invalid_argument(why)
         }
         _ => error.into(),
