@@ -329,3 +329,22 @@ fn the_empty_list_of_peerings_has_an_index_and_blocks() {
     assert!(began.elapsed() >= Duration::from_millis(300));
     assert_eq!(listed, json!([]));
 }
+
+#[test]
+fn concurrent_changes_of_the_intentions_of_one_service_all_succeed() {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    let a = &cluster["A"];
+    a.wait_until_up();
+    a.wait_for_leader();
+    thread::scope(|scope| {
+        for n in 0..40 {
+            scope.spawn(move || {
+                let path = format!("/v1/connect/intentions/exact?source=s{n}&destination=db");
+                a.put(&path, r#"{"Action": "deny"}"#);
+            });
+        }
+    });
+    let all = a.json("/v1/connect/intentions");
+    assert_eq!(all.as_array().map(Vec::len), Some(40));
+}

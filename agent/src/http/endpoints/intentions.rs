@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::catalog::unexpected;
@@ -19,6 +21,7 @@ use crate::http::result_filter::ResultFilter;
 use crate::http::{Api, Server};
 use crate::node::ReadOptions;
 use agent_acl::{Access, Resource};
+use agent_env::Backoff;
 use agent_state::entries::intentions::{self, Decision, End, Intention, IntentionRequest};
 use agent_state::entries::{self};
 use agent_state::filter::schema::Schema;
@@ -28,7 +31,9 @@ use agent_state::{
 };
 
 /// Maximum number of attempts when the config entry is modified concurrently.
-const TRIES: u32 = 16;
+const TRIES: u32 = 24;
+/// Pauses between them. Of the requests that try at the same time, only one succeeds.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 /// Fields of Consul's intentions that the server sets, or that have no effect.
 const IGNORED_FIELDS: &[&str] = &[
@@ -191,7 +196,10 @@ async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<R
 async fn delete_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let (source, destination) = ends(&request.params)?;
-    remove(server, destination, |one| one["Name"] == source).await?;
+    remove(server, destination, |one| {
+        intentions::is_source(one, source)
+    })
+    .await?;
     Ok(server.json(&request.params, &true))
 }
 
@@ -208,7 +216,11 @@ async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Respo
         }
     };
     required(params, "name")?;
-    let services = params.all("name").map(str::to_owned).collect();
+    let services = params
+        .all("name")
+        .map(service_of)
+        .map(str::to_owned)
+        .collect();
     let (found, headers) = match server.api().servers_support(Feature::History.tag()) {
         true => {
             let query = Query::Graph(GraphQuery::Matching { end, services });
@@ -220,13 +232,18 @@ async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Respo
     let mut shown: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for name in params.all("name") {
         let of = match end {
-            End::Source => intentions::of_source(&found, name),
-            End::Destination => intentions::of_destination(&found, name),
+            End::Source => intentions::of_source(&found, service_of(name)),
+            End::Destination => intentions::of_destination(&found, service_of(name)),
         };
         shown.insert(name, of.into_iter().map(Intention::show).collect());
     }
     let headers = headers.with_effective_consistency();
     Ok(headers.add_to(server.json(params, &shown)))
+}
+
+/// Like [`bare`], but any other prefix is a part of the name.
+fn service_of(name: &str) -> &str {
+    bare(name).unwrap_or(name)
 }
 
 /// `GET .../check`: whether one service may connect to another.
@@ -355,6 +372,7 @@ async fn put<A: Api>(
     only_new: bool,
 ) -> Result<(), Error> {
     may_change(server, &wanted.destination)?;
+    let mut pauses = PAUSES;
     for _ in 0..TRIES {
         let found = entries_now(server).await?;
         let exists = |one: &Intention| one.is_between(&wanted.source, &wanted.destination);
@@ -371,6 +389,8 @@ async fn put<A: Api>(
         if change(server, ConfigEntryCommand::Set { entry, cas }).await? {
             return Ok(());
         }
+        let pause = pauses.next_pause(server.random());
+        sleep(pause).await;
     }
     Err(contended())
 }
@@ -382,6 +402,7 @@ async fn remove<A: Api>(
     gone: impl Fn(&Value) -> bool,
 ) -> Result<(), Error> {
     may_change(server, destination)?;
+    let mut pauses = PAUSES;
     for _ in 0..TRIES {
         let found = entries_now(server).await?;
         let Some(entry) = entry_of(&found, destination) else {
@@ -402,6 +423,8 @@ async fn remove<A: Api>(
         if change(server, step).await? {
             return Ok(());
         }
+        let pause = pauses.next_pause(server.random());
+        sleep(pause).await;
     }
     Err(contended())
 }

@@ -205,3 +205,29 @@ async fn bad_requests_are_refused() {
     );
     bench.get(PATH).await.is(200, "[]");
 }
+
+#[tokio::test]
+async fn a_source_of_a_peer_is_not_the_local_service_of_its_name() {
+    let bench = TestServer::new();
+    let sources = json!([{"Name": "web", "Peer": "east", "Action": "allow"}, {"Name": "web", "Action": "allow"}]);
+    let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
+    bench.put("/v1/config", entry.to_string()).await;
+    let path = format!("{PATH}/exact?source=web&destination=db");
+    bench.put(&path, r#"{"Action": "deny"}"#).await;
+    assert_eq!(bench.get(&path).await.json()["Action"], "deny");
+    bench.delete(&path).await;
+    assert_eq!(bench.get(PATH).await.json()[0]["SourcePeer"], "east");
+}
+
+#[tokio::test]
+async fn a_name_with_the_default_namespace_is_matched() {
+    let bench = TestServer::new();
+    bench
+        .send("POST", PATH, intention("web", "db", "deny"))
+        .await;
+    let path = format!("{PATH}/match?by=destination&name=default/db");
+    assert_eq!(
+        bench.get(&path).await.json()["default/db"][0]["Action"],
+        "deny"
+    );
+}

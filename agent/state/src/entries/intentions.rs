@@ -70,6 +70,11 @@ pub fn is_local(source: &Map<String, Value>) -> bool {
         && is_default("Partition")
 }
 
+/// Whether a source of an entry has this name, and does not belong to a peer.
+pub fn is_source(source: &Value, name: &str) -> bool {
+    text(source, "Name") == name && text(source, "Peer").is_empty()
+}
+
 impl Intention {
     /// Legacy id; empty if it was created without one.
     pub fn id(&self) -> &str {
@@ -109,7 +114,9 @@ impl Intention {
 
     /// Whether it has these two ends. The case of the source matters, because proxies compare it with certificates.
     pub fn is_between(&self, source: &str, destination: &str) -> bool {
-        self.source == source && is_same_name(&self.destination, destination)
+        self.source == source
+            && self.text("Peer").is_empty()
+            && is_same_name(&self.destination, destination)
     }
 
     /// Describes the intention in the format of Consul's `authorize` endpoint.
@@ -315,7 +322,7 @@ pub fn put(entry: Option<&ConfigEntry>, wanted: &IntentionRequest) -> Result<Con
     let mut fields = entry.map_or_else(|| new_entry(&wanted.destination), body);
     let sources = sources(&mut fields);
     let has_id = |source: &Value| !wanted.id.is_empty() && text(source, "LegacyID") == wanted.id;
-    let is_from = |source: &Value| text(source, "Name") == wanted.source;
+    let is_from = |source: &Value| is_source(source, &wanted.source);
     let old = sources.iter().position(has_id);
     let old = old.or_else(|| sources.iter().position(is_from));
     let kept = old.map(|at| sources.remove(at)).unwrap_or(Value::Null);
@@ -353,7 +360,7 @@ pub fn put(entry: Option<&ConfigEntry>, wanted: &IntentionRequest) -> Result<Con
     read(fields)
 }
 
-/// Removes intentions from the entry of a destination. Returns `None` when no source is left.
+/// Removes intentions from the entry of a destination. Returns `None` when the last source was removed.
 ///
 /// # Errors
 /// When the remaining entry is invalid.
@@ -363,11 +370,11 @@ pub fn remove(
 ) -> Result<Option<ConfigEntry>, Error> {
     let mut fields = body(entry);
     let sources = sources(&mut fields);
-    sources.retain(|source| !gone(source));
-    match sources.is_empty() {
-        true => Ok(None),
-        false => read(fields).map(Some),
+    if !sources.is_empty() && sources.iter().all(&gone) {
+        return Ok(None);
     }
+    sources.retain(|source| !gone(source));
+    read(fields).map(Some)
 }
 
 fn new_entry(destination: &str) -> Value {

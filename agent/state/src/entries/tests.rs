@@ -503,3 +503,10 @@ fn an_intention_that_needs_a_jwt_denies() {
         );
     }
 }
+
+#[test]
+fn removing_an_unknown_source_keeps_an_entry_that_only_requires_a_jwt() {
+    let jwt = json!({"Providers": [{"Name": "okta"}]});
+    let entry = read(json!({"Kind": "service-intentions", "Name": "db", "JWT": jwt})).unwrap();
+    assert!(remove(&entry, |_| false).unwrap().is_some());
+}

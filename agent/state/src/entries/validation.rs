@@ -63,12 +63,11 @@ pub(super) fn fill_in(kind: &str, fields: &mut Fields) {
             listener.insert("Protocol".to_owned(), protocol.into());
         }),
         "service-router" => each(fields, "Routes", |route| {
-            let methods = route
-                .get_mut("Match")
-                .and_then(|matches| matches.pointer_mut("/HTTP/Methods"));
-            for method in methods.and_then(Value::as_array_mut).into_iter().flatten() {
-                *method = method.as_str().unwrap_or_default().to_uppercase().into();
-            }
+            capitalize_methods(
+                route
+                    .get_mut("Match")
+                    .and_then(|matches| matches.get_mut("HTTP")),
+            );
         }),
         "http-route" | "tcp-route" => {
             each(fields, "Parents", |parent| {
@@ -95,8 +94,18 @@ pub(super) fn fill_in(kind: &str, fields: &mut Fields) {
         }
         "service-intentions" => each(fields, "Sources", |source| {
             set(source, "Type", intentions::TYPE.into());
+            each(source, "Permissions", |permission| {
+                capitalize_methods(permission.get_mut("HTTP"))
+            });
         }),
         _ => {}
+    }
+}
+
+fn capitalize_methods(http: Option<&mut Value>) {
+    let methods = http.and_then(|http| http.get_mut("Methods")?.as_array_mut());
+    for method in methods.into_iter().flatten() {
+        *method = method.as_str().unwrap_or_default().to_uppercase().into();
     }
 }
 

@@ -214,7 +214,11 @@ pub(crate) fn header_matchers(http: &HttpMatch) -> Vec<Value> {
         matcher["invert_match"] = header.invert.into();
         matcher
     });
-    let methods = http.methods.iter().map(|one| regex_lite::escape(one));
+    // Older versions stored the methods of a permission in any case.
+    let methods = http
+        .methods
+        .iter()
+        .map(|one| regex_lite::escape(&one.to_uppercase()));
     let methods = methods.collect::<Vec<_>>().join("|");
     let methods = (!methods.is_empty())
         .then(|| json!({"name": ":method", "string_match": {"safe_regex": regex(&methods)}}));

@@ -116,12 +116,17 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     let mut allowed = BTreeMap::new();
     for entry in entries.unwrap_or_default() {
         for one in entry.local_sources() {
-            allowed.insert((&*entry.name, &*one.name), one.action != Some(Action::Deny));
+            allowed.insert(
+                (entry.name.to_lowercase(), &*one.name),
+                one.action != Some(Action::Deny),
+            );
         }
     }
     let is_allowed = |name: &&String| {
         let by_precedence = [(&***name, source), (name, ANY), (ANY, source), (ANY, ANY)];
-        let deciding = by_precedence.iter().find_map(|key| allowed.get(key));
+        let deciding = by_precedence
+            .into_iter()
+            .find_map(|(to, from)| allowed.get(&(to.to_lowercase(), from)));
         deciding.copied().unwrap_or(builder.agent.allows_by_default)
     };
     // The merge with central configuration takes a registration as it is stored.

@@ -261,3 +261,34 @@ fn a_missing_header_does_not_escape_an_inverted_denial() {
             .contains(r#""treat_missing_header_as_empty":true"#)
     );
 }
+
+#[test]
+fn a_method_in_lower_case_is_denied() {
+    let permission = json!({"Action": "deny", "HTTP": {"Methods": ["delete"]}});
+    let entry = to_api(json!([{"Name": "web", "Permissions": [permission]}]));
+    assert!(
+        entries::read(entry.clone())
+            .unwrap()
+            .json
+            .contains("DELETE")
+    );
+    // As an older version has stored it.
+    let mut world = World::default();
+    world.http().entries.push(entry);
+    assert!(rules(&api(&world)).to_string().contains("DELETE"));
+}
+
+#[test]
+fn a_transparent_proxy_ignores_the_case_of_a_destination() {
+    let mut world = World {
+        denies_by_default: true,
+        ..World::default()
+    };
+    let sources = json!([{"Name": "web", "Action": "allow"}]);
+    let status = agent_state::CheckStatus::Passing;
+    world
+        .instance("dc1", "10.0.0.2", sidecar("api", json!({})), status)
+        .entry(json!({"Kind": "service-intentions", "Name": "API", "Sources": sources}));
+    let served = world.serve(&sidecar("web", json!({"Mode": "transparent"})));
+    assert_eq!(served.get(Kind::Cluster, "api.")["type"], "EDS");
+}
