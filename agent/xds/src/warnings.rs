@@ -13,7 +13,6 @@ use crate::parts::{log_format, mistakes, tls};
 use crate::proxies::{ingress, terminating};
 use agent_state::entries::binding::HTTP_ROUTE;
 use agent_state::entries::central_config::is_empty;
-use agent_state::entries::envoy_syntax::is_one_line;
 use agent_state::entries::gateways::API;
 use agent_state::entries::intentions;
 
@@ -164,9 +163,9 @@ fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
                 }
             }
             warnings.extend(mistakes::of_headers(&place, &service.headers));
-            if !service.hosts.iter().all(|host| is_one_line(host)) {
+            if !service.hosts.iter().all(|host| mistakes::is_host(host)) {
                 warnings.push(format!(
-                    "{place}.Hosts has a name with a line break, which is left out"
+                    "{place}.Hosts has a name that matches no request: use a host name in ASCII, without scheme and path"
                 ));
             }
         }

@@ -68,6 +68,14 @@ pub(crate) fn is_address(address: &str) -> bool {
     !address.is_empty() && !address.contains('*') && is_one_line(address)
 }
 
+/// Whether a name can be that of a `Host` header and of a certificate.
+pub(crate) fn is_host(name: &str) -> bool {
+    !name.is_empty()
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_graphic() && byte != b'/')
+}
+
 pub(crate) fn of_routes<'a>(routes: impl Iterator<Item = &'a Route>) -> Vec<String> {
     let of_route = |(at, route): (usize, &Route)| match in_route(route) {
         Some(why) => vec![format!("Routes[{at}] is left out, because {why}")],

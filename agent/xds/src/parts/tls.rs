@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Protocol, extension};
+use super::{Protocol, extension, mistakes};
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::facts::{Fact, Need};
@@ -24,14 +24,23 @@ const INVALID: &str = "only TLS 1.3 is used, because TLSMinVersion, TLSMaxVersio
 const VERSIONS: [&str; 4] = ["TLSv1_0", "TLSv1_1", "TLSv1_2", NEWEST];
 const NEWEST: &str = "TLSv1_3";
 
+/// Most host names that the CA puts into one certificate.
+const HOSTS_MAX: usize = 1024;
+
 impl Builder<'_> {
     /// Adds the certificate of a service and the roots as secrets. `None` if there is no such certificate.
     pub(crate) fn add_leaf(
         &mut self,
         secret: &str,
         service: &str,
-        hosts: Vec<String>,
+        mut hosts: Vec<String>,
     ) -> Option<()> {
+        if hosts.len() > HOSTS_MAX {
+            self.view.warn(format!(
+                "the certificate from the mesh's CA has only the first {HOSTS_MAX} host names: use wildcards"
+            ));
+            hosts.truncate(HOSTS_MAX);
+        }
         let service = service.to_owned();
         let Fact::Leaf {
             certificate,
@@ -50,12 +59,14 @@ impl Builder<'_> {
         Some(())
     }
 
-    /// Whether the CA signs a name. One that a server could have would leave the gateway without any certificate.
+    /// Whether the CA signs a name. One that it refuses would leave the gateway without any certificate.
     pub(crate) fn can_certify(&self, name: &str) -> bool {
+        let name = name.trim_end_matches('.');
         let mut domains = self.agent.domains.iter();
         let is_in_domain =
             domains.any(|domain| name.ends_with(&format!(".{}", domain.to_lowercase())));
-        name != "*" && !(is_in_domain && (name.starts_with('*') || name.starts_with("server.")))
+        let is_of_server = is_in_domain && (name.contains('*') || name.starts_with("server."));
+        name != "*" && mistakes::is_host(name) && !is_of_server
     }
 
     /// Warns of TLS settings that are not valid.

@@ -115,7 +115,7 @@ fn certified_hosts(builder: &Builder<'_>, entry: &IngressGateway) -> Vec<String>
     hosts.extend(
         named
             .map(|host| without_port(host).to_lowercase())
-            .filter(|host| is_one_line(host) && builder.can_certify(host)),
+            .filter(|host| builder.can_certify(host)),
     );
     hosts.into_iter().collect()
 }

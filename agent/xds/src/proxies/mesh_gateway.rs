@@ -83,7 +83,10 @@ fn add_datacenter(builder: &mut Builder<'_>, datacenter: &str) -> String {
 fn add_service(builder: &mut Builder<'_>, service: &str) {
     let resolver: ServiceResolver = builder.view.entry(service).unwrap_or_default();
     for (subset, settings) in &builder.served_subsets(service, &resolver) {
-        let name = builder.sni(service, subset, builder.datacenter());
+        // Envoy converts the server name to lower case before it looks for the cluster.
+        let name = builder
+            .sni(service, subset, builder.datacenter())
+            .to_ascii_lowercase();
         let mut cluster = new_cluster(builder, &name, resolver.connect_timeout);
         // The gateway sees no requests that it could hash.
         if !resolver.load_balancer.is_hashing() {

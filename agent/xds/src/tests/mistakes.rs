@@ -237,3 +237,32 @@ fn a_destination_leaves_the_service_of_its_name_reachable() {
     let served = world.serve(&gateway("terminating-gateway", "exit", json!({})));
     assert_eq!(served.names(Kind::Cluster).len(), 2);
 }
+
+#[test]
+fn an_ingress_gateway_requests_only_a_certificate_that_the_ca_signs() {
+    let certificate = |hosts: Value| {
+        let listener =
+            json!({"Port": 1, "Protocol": "http", "Services": [{"Name": "a", "Hosts": hosts}]});
+        let entry = json!({"Kind": "ingress-gateway", "Name": "edge", "TLS": {"Enabled": true}, "Listeners": [listener]});
+        let served = ingress(&[entry]);
+        served.get(Kind::Secret, "connect_leaf").to_string()
+    };
+    let refused = json!([
+        "a.test/api",
+        "bücher.test",
+        "server.dc1.consul.",
+        "a.*.consul"
+    ]);
+    assert_eq!(certificate(refused), certificate(json!([])));
+    let many: Value = (0..1100).map(|n| format!("{n}.test")).collect();
+    assert_eq!(certificate(many).matches(".test").count(), 1022);
+}
+
+#[test]
+fn the_clusters_of_a_mesh_gateway_are_named_in_lower_case() {
+    let destination = json!({"Addresses": ["bank.test"], "Port": 443});
+    let served = World::default()
+        .entry(json!({"Kind": "service-defaults", "Name": "Bank", "Destination": destination}))
+        .serve(&gateway("mesh-gateway", "border", json!({})));
+    assert_eq!(served.get(Kind::Cluster, "bank.")["type"], "EDS");
+}

@@ -13,9 +13,6 @@ use crate::parts::Protocol;
 use crate::parts::tls::{self, OWN_CERTIFICATE};
 use agent_state::entries::binding::FILE_CERTIFICATE;
 
-/// Most host names that the CA puts into one certificate.
-const HOSTS_MAX: usize = 1024;
-
 /// The TLS of a listener.
 pub(super) struct ListenerTls {
     /// Versions, cipher suites and `SDS`, with the gateway's as defaults.
@@ -89,12 +86,7 @@ pub(super) fn certified_hosts(
         let named = listener.routes.iter().flat_map(|(_, hostnames)| hostnames);
         hosts.extend(named.filter(|name| builder.can_certify(name)).cloned());
     }
-    if hosts.len() > HOSTS_MAX {
-        builder.view.warn(format!(
-            "the certificate from the mesh's CA has only the first {HOSTS_MAX} host names: use wildcards in Hostnames"
-        ));
-    }
-    hosts.into_iter().take(HOSTS_MAX).collect()
+    hosts.into_iter().collect()
 }
 
 /// Whether a listener has TLS, but no other certificate than the one from the mesh's CA.
