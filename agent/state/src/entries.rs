@@ -142,11 +142,15 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
     let Value::Object(mut fields) = value else {
         return malformed("the entry is not an object".to_owned());
     };
-    let name = match kind.named {
-        true => name,
-        // There is only one entry of this kind.
-        false => kind.only.to_owned(),
+    let is_implied = !kind.named || name.is_empty() && kind.name == "proxy-defaults";
+    let name = if is_implied {
+        kind.only.to_owned()
+    } else {
+        name
     };
+    if let Some(config) = fields.get_mut("Config") {
+        *config = shape::merge_blocks(config.take());
+    }
     validation::fill_in(kind.name, &mut fields);
     central_config::copy_protocol(&mut fields);
     if binding::status::has_status(kind.name) {

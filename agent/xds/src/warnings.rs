@@ -1,5 +1,7 @@
 //! The fields of config entries that are accepted, but that no proxy applies.
 
+mod values;
+
 use std::collections::BTreeMap;
 
 use serde_json::Value;
@@ -63,6 +65,8 @@ const FIELDS: &[(&str, &str, &str)] = &[
 /// One sentence for each field of an entry that proxies do not apply. The entry is in its stored form.
 pub fn entry_warnings(entry: &Value) -> Vec<String> {
     let mut warnings = unsupported(entry);
+    warnings.extend(values::unknown(entry));
+    warnings.extend(values::overruled(entry));
     warnings.extend(match entry["Kind"].as_str().unwrap_or_default() {
         Mesh::KIND => of_mesh(&Mesh::from_json(entry)),
         IngressGateway::KIND => of_ingress(&IngressGateway::from_json(entry)),
@@ -102,7 +106,7 @@ pub(crate) fn unsupported(entry: &Value) -> Vec<String> {
     }
     for (_, path, effect) in FIELDS.iter().filter(|row| entry["Kind"] == row.0) {
         let found = places(entry, path).into_iter();
-        warnings.extend(found.map(|place| format!("{place} {effect}")));
+        warnings.extend(found.map(|(place, _)| format!("{place} {effect}")));
     }
     warnings
 }
@@ -241,7 +245,7 @@ fn of_listener_tls(at: usize, settings: &Tls, has_certificate: bool) -> Option<S
 }
 
 /// The places at which a path leads to a value that asks for more than what proxies do anyway.
-fn places(root: &Value, path: &str) -> Vec<String> {
+fn places<'a>(root: &'a Value, path: &str) -> Vec<(String, &'a Value)> {
     let mut found = vec![(String::new(), root)];
     for step in path.split('.') {
         let mut next = Vec::new();
@@ -275,7 +279,9 @@ fn places(root: &Value, path: &str) -> Vec<String> {
     };
     found.retain(|(place, value)| !is_empty(value) && !is_default(place, value));
     let places = found.into_iter();
-    places.map(|(place, _)| place[1..].to_owned()).collect()
+    places
+        .map(|(place, value)| (place[1..].to_owned(), value))
+        .collect()
 }
 
 #[cfg(test)]

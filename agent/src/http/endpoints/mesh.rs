@@ -47,7 +47,7 @@ pub(crate) async fn discovery_chain<A: Api>(
     let datacenter = request.params.non_empty("compile-dc").map(str::to_owned);
     let mut wanted = ChainRequest {
         service,
-        datacenter: datacenter.unwrap_or_else(|| server.settings().datacenter.clone()),
+        datacenter: datacenter.unwrap_or_else(|| server.datacenter().to_owned()),
         ..ChainRequest::default()
     };
     let mut unknown = UnknownFields::default();

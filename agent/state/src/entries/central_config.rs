@@ -68,7 +68,7 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
     if !extensions.is_empty() {
         merged.insert("EnvoyExtensions".to_owned(), extensions.into());
     }
-    if !merged.contains_key("AccessLogs")
+    if merged.get("AccessLogs").is_none_or(is_empty)
         && let Some(logs) = global.get("AccessLogs")
     {
         merged.insert("AccessLogs".to_owned(), logs.clone());
@@ -272,6 +272,7 @@ fn upstreams(merged: &mut Fields, global: &Value, own: &Value, found: &dyn Entry
     let pointer = |entry, path| Value::pointer(entry, path).unwrap_or(&Value::Null);
     let overrides = pointer(own, "/UpstreamConfig/Overrides").as_array();
     let overrides = overrides.into_iter().flatten();
+    let overrides = overrides.filter(|one| text(one, "Peer").is_empty());
     let said = UpstreamDefaults {
         found,
         protocol: pointer(global, "/Config/protocol")
@@ -307,11 +308,12 @@ fn fill(upstream: &mut Value, said: &UpstreamDefaults<'_>) {
         "" | "service" => said.of(text(upstream, "DestinationName")),
         _ => said.of_query(),
     };
+    let has_mode = !text(&upstream["MeshGateway"], "Mode").is_empty();
     let mode = said.shift_remove("mesh_gateway");
     let Value::Object(fields) = upstream else {
         return;
     };
-    if let Some(mode) = mode.filter(|_| fields.get("MeshGateway").is_none_or(is_empty)) {
+    if let Some(mode) = mode.filter(|_| !has_mode) {
         fields.insert("MeshGateway".to_owned(), mode);
     }
     if said.is_empty() {

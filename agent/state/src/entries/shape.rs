@@ -139,6 +139,7 @@ impl Shape {
         let value = match (self, value) {
             (Shape::List(_) | Shape::Any, value) => value,
             (_, Value::Array(mut one)) if one.len() == 1 => one.remove(0),
+            (Shape::Map(_), value) => merge_blocks(value),
             (_, value) => value,
         };
         if value.is_null() {
@@ -241,6 +242,17 @@ impl Shape {
                 Value::Object(fields.collect())
             }
         }
+    }
+}
+
+/// Merges a list of objects, which tools make of the HCL blocks of a map. Any other value stays as it is.
+pub(super) fn merge_blocks(value: Value) -> Value {
+    match value {
+        Value::Array(blocks) if blocks.iter().all(Value::is_object) => {
+            let objects = blocks.iter().filter_map(Value::as_object);
+            Value::Object(objects.flat_map(Map::clone).collect())
+        }
+        other => other,
     }
 }
 

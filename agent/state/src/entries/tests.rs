@@ -510,3 +510,13 @@ fn removing_an_unknown_source_keeps_an_entry_that_only_requires_a_jwt() {
     let entry = read(json!({"Kind": "service-intentions", "Name": "db", "JWT": jwt})).unwrap();
     assert!(remove(&entry, |_| false).unwrap().is_some());
 }
+
+#[test]
+fn maps_may_be_lists_of_blocks_and_proxy_defaults_need_no_name() {
+    let entry = shown(
+        json!({"Kind": "proxy-defaults", "Config": [{"protocol": "http"}], "Meta": [{"a": "1"}, {"b": "2"}]}),
+    );
+    assert_eq!(entry["Name"], "global");
+    assert_eq!(entry["Config"], json!({"protocol": "http"}));
+    assert_eq!(entry["Meta"], json!({"a": "1", "b": "2"}));
+}

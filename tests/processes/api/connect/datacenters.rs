@@ -106,6 +106,8 @@ fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
         let chain = agent.json("/v1/discovery-chain/web").to_string();
         assert!(chain.contains(&format!(".internal.{domain}")), "{chain}");
     }
+    let remote = dc2[leader.as_str()].json("/v1/discovery-chain/web?dc=dc1");
+    assert_eq!(remote["Chain"]["Datacenter"], "dc1");
 
     // A new root of the primary is followed at once.
     set_config(&dc1["A"], &json!({"PrivateKeyBits": 384}));

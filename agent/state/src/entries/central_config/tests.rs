@@ -101,3 +101,17 @@ fn keys_of_config_match_in_any_case() {
     let found = merged("web", &json!({"Config": {"bind_port": 2}}), &entries);
     assert_eq!(found["Config"], json!({"bind_port": 2, "protocol": "grpc"}));
 }
+
+#[test]
+fn empty_blocks_and_overrides_for_peers_hide_no_central_setting() {
+    let entries = Written::new(&[
+        json!({"Kind": "proxy-defaults", "Name": "global", "AccessLogs": {"Enabled": true}}),
+        json!({"Kind": "service-defaults", "Name": "web", "UpstreamConfig": {"Overrides": [
+            {"Name": "db", "MeshGateway": {"Mode": "local"}},
+            {"Name": "db", "Peer": "east", "MeshGateway": {"Mode": "remote"}}]}}),
+    ]);
+    let proxy = json!({"AccessLogs": {}, "Upstreams": [{"DestinationName": "db", "MeshGateway": {"Mode": ""}}]});
+    let found = merged("web", &proxy, &entries);
+    assert_eq!(found["AccessLogs"]["Enabled"], true);
+    assert_eq!(found["Upstreams"][0]["MeshGateway"]["Mode"], "local");
+}
