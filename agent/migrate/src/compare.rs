@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::object::{Inventory, Object, is_same};
+use serde_json::Value;
+
+use crate::object::{Inventory, LINKS, Object, is_same};
 
 /// A write to the new side.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -78,8 +80,8 @@ pub(crate) fn compare<'a>(
     let mut kept: BTreeSet<&str> = BTreeSet::new();
     for (name, object) in others {
         let is_gone = !old.objects.contains_key(name);
-        let is_copy = object.is_maintained || was_copied(copied, name, object);
-        if is_gone && is_copy && !kept.contains(name.as_str()) {
+        let is_copy = || object.is_maintained || is_unchanged_copy(copied, name, object);
+        if is_gone && is_copy() && !kept.contains(name.as_str()) {
             let action = Action::Delete(object);
             comparison.writes.push(Write { name, action });
             continue;
@@ -111,6 +113,24 @@ pub(crate) fn compare<'a>(
 fn was_copied(copied: Option<&Inventory>, name: &str, object: &Object) -> bool {
     let before = copied.and_then(|copied| copied.objects.get(name));
     before.is_some_and(|before| is_same(&before.value, &object.value))
+}
+
+/// Whether an object of the new side is a copy that nobody has changed there. Its links count only if there are more of
+/// them, because they follow the deletion or renaming of a policy or role.
+fn is_unchanged_copy(copied: Option<&Inventory>, name: &str, object: &Object) -> bool {
+    let Some(before) = copied.and_then(|copied| copied.objects.get(name)) else {
+        return false;
+    };
+    let mut expected = before.value.clone();
+    for field in LINKS {
+        let count = |value: &Value| value[field].as_array().map_or(0, Vec::len);
+        if count(&object.value) <= count(&before.value)
+            && let Some(links) = expected.get_mut(field)
+        {
+            links.clone_from(&object.value[field]);
+        }
+    }
+    is_same(&expected, &object.value)
 }
 
 #[cfg(test)]
@@ -200,6 +220,27 @@ mod tests {
         let comparison = compare(Some(&before), &nothing, &new);
         assert_eq!(short(&comparison), "-gone");
         assert_eq!(comparison.only_new, ["own", "taken-over"]);
+    }
+
+    #[test]
+    fn token_that_is_revoked_together_with_a_policy_is_deleted() {
+        let token = |policies: &[&str]| {
+            let value = json!({ "Policies": policies });
+            inventory(&[(
+                "token",
+                Object {
+                    value,
+                    ..Object::default()
+                },
+            )])
+        };
+        let (before, nothing) = (token(&["own", "shared"]), Inventory::default());
+        for (new, wanted) in [
+            (token(&["shared"]), "-token"),
+            (token(&["own", "shared", "added"]), ""),
+        ] {
+            assert_eq!(short(&compare(Some(&before), &nothing, &new)), wanted);
+        }
     }
 
     #[test]

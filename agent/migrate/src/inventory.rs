@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
 
 use crate::Kind;
-use crate::object::{Inventory, Object, text};
+use crate::object::{Inventory, LINKS, Object, text};
 
 /// Accessor id of the anonymous token, which every cluster has, and which requests without a token use.
 pub(crate) const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
@@ -104,7 +104,7 @@ fn named(inventory: &mut Inventory, mut row: Value) {
 
 /// Makes links to policies and roles name them, because their ids differ.
 fn with_links_by_name(mut row: Value) -> Value {
-    for field in ["Policies", "Roles"] {
+    for field in LINKS {
         if let Some(Value::Array(links)) = row.get_mut(field) {
             for link in links {
                 *link = json!({ "Name": text(link, "Name") });

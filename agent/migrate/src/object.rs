@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
+/// The fields with the links of tokens and roles.
+pub(crate) const LINKS: [&str; 2] = ["Policies", "Roles"];
+
 /// An object in the form in which it is compared and sent.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Object {

@@ -113,10 +113,9 @@ impl Objects<'_> {
             }
             let tally = summarize(written, &old, &comparison, &refused);
             for (name, _) in &refused {
-                // The next update tries again: also a deletion, for which it needs the former copy.
-                if old.objects.remove(name).is_none()
-                    && let Some(former) = last.and_then(|last| last.inventory.objects.get(name))
-                {
+                // The next update tries again. A deletion, now or later, needs the former copy.
+                old.objects.remove(name);
+                if let Some(former) = last.and_then(|last| last.inventory.objects.get(name)) {
                     old.objects.insert(name.clone(), former.clone());
                 }
             }
