@@ -102,6 +102,25 @@ fn named(inventory: &mut Inventory, mut row: Value) {
     }
 }
 
+/// Lists the new side's copies of renamed objects under their new names, so that they are changed instead of replaced.
+/// Tokens would lose a policy that is replaced.
+pub(crate) fn follow_renames(copied: &Inventory, old: &Inventory, new: &mut Inventory) {
+    let gone: BTreeMap<&str, &str> = copied
+        .objects
+        .iter()
+        .filter(|(name, _)| !old.objects.contains_key(name.as_str()))
+        .map(|(name, object)| (object.id.as_str(), name.as_str()))
+        .collect();
+    for (name, object) in &old.objects {
+        if let Some(former) = gone.get(object.id.as_str())
+            && !new.objects.contains_key(name)
+            && let Some(copy) = new.objects.remove(*former)
+        {
+            new.objects.insert(name.clone(), copy);
+        }
+    }
+}
+
 /// Makes links to policies and roles name them, because their ids differ.
 fn with_links_by_name(mut row: Value) -> Value {
     for field in LINKS {

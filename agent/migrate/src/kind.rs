@@ -83,6 +83,18 @@ impl Kind {
         )
     }
 
+    /// The kinds whose objects may change with those of this kind, or may have been refused because of them.
+    pub(crate) fn dependents(self) -> &'static [Self] {
+        match self {
+            Self::Policies => &[Self::Roles, Self::Tokens],
+            Self::Roles => &[Self::Tokens],
+            Self::AuthMethods => &[Self::BindingRules],
+            Self::ConfigEntries => &[Self::Intentions],
+            Self::Intentions => &[Self::ConfigEntries],
+            Self::BindingRules | Self::Tokens | Self::Queries | Self::Nodes | Self::Keys => &[],
+        }
+    }
+
     /// Reads names that are separated by commas, and returns the kinds in the order of copying.
     ///
     /// # Errors

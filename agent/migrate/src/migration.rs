@@ -166,14 +166,7 @@ impl<'a> Migration<'a> {
                 }
                 () = sleep_until(next_update), if !changed.is_empty() => {
                     let began = Instant::now();
-                    let mut pause = UPDATE_PAUSE;
-                    for kind in std::mem::take(&mut changed) {
-                        if let Err(error) = self.update_and_tell(kind).await {
-                            self.observer.note(&format!("{error}; trying again"));
-                            changed.insert(kind);
-                            pause = FAILURE_PAUSE;
-                        }
-                    }
+                    let pause = self.update_changed(&mut changed).await;
                     let longest = began.elapsed() * (UPDATE_SHARE - 1);
                     next_update = Instant::now() + pause.max(longest);
                 }
@@ -206,7 +199,29 @@ impl<'a> Migration<'a> {
         }
     }
 
-    async fn update_and_tell(&mut self, kind: Kind) -> Result<(), Error> {
+    /// Updates these kinds and their dependents. Leaves those that need another update, and returns the pause before it.
+    async fn update_changed(&mut self, changed: &mut BTreeSet<Kind>) -> Duration {
+        let mut pause = UPDATE_PAUSE;
+        for kind in Kind::ALL {
+            if !changed.remove(&kind) || !self.options.kinds.contains(&kind) {
+                continue;
+            }
+            match self.update_and_tell(kind).await {
+                // A policy that was deleted and created again needs no write, but its tokens have lost it.
+                Ok(0) if !kind.is_acl() => {}
+                Ok(_) => changed.extend(kind.dependents()),
+                Err(error) => {
+                    self.observer.note(&format!("{error}; trying again"));
+                    changed.insert(kind);
+                    pause = FAILURE_PAUSE;
+                }
+            }
+        }
+        pause
+    }
+
+    /// Updates a kind, and returns the number of writes.
+    async fn update_and_tell(&mut self, kind: Kind) -> Result<usize, Error> {
         let tally = self.update(kind, false).await?;
         for failure in &tally.failed {
             let (kind, name, reason) = (kind.name(), &failure.name, &failure.reason);
@@ -221,7 +236,7 @@ impl<'a> Migration<'a> {
                 tally.deleted.count
             ));
         }
-        Ok(())
+        Ok(tally.writes())
     }
 
     async fn update(&mut self, kind: Kind, is_complete: bool) -> Result<Tally, Error> {

@@ -89,7 +89,10 @@ impl Objects<'_> {
         let mut earlier = None;
         loop {
             let new = list(self.new.reader(), self.kind, self.scope).await?;
-            let (mut old, new) = self.inventories(&listing, &new).await?;
+            let (mut old, mut new) = self.inventories(&listing, &new).await?;
+            if let (Some(last), Kind::Policies | Kind::Roles | Kind::Queries) = (last, self.kind) {
+                inventory::follow_renames(&last.inventory, &old, &mut new);
+            }
             let restored = last.filter(|last| listing.index < last.index);
             let restored = restored.map(|last| last.without_lost(&old));
             let copied = restored.as_ref().or(last.map(|last| &last.inventory));

@@ -398,6 +398,22 @@ fn tokens_keep_working() {
     let written = cluster["E"].http().put(&write, "1").expect("an answer");
     assert_eq!(written.status, 200, "{}", written.text());
     migrate(&cluster, &[&from, &to, "-verify"]).success();
+
+    let _following = follow(&cluster, &[&from, &to]);
+    let role = |side: &str| cluster[side].json(&path("/v1/acl/role/name/web"));
+    let (original, copy) = (role("D"), role("E"));
+    let id = original["Policies"][0]["ID"].as_str().expect("an ID");
+    send(
+        old,
+        "PUT",
+        &path(&format!("/v1/acl/policy/{id}")),
+        &json!({"Name": "renamed"}),
+    );
+    eventually("the role keeps its renamed policy", || {
+        let links = role("E")["Policies"].take();
+        let is_kept = links[0]["Name"] == "renamed" && links[0]["ID"] == copy["Policies"][0]["ID"];
+        is_kept.then_some(()).ok_or_else(|| links.to_string())
+    });
 }
 
 /// Passes connections on to an agent, and keeps what clients send.
