@@ -170,7 +170,10 @@ impl Objects<'_> {
         } else if self.prunes {
             for (name, object) in &mut new.objects {
                 // What this agent refuses has never moved, so nobody has deleted it.
-                object.is_maintained = old.left_out.iter().all(|one| one.name != *name)
+                object.is_maintained = old
+                    .left_out
+                    .iter()
+                    .all(|one| one.name != *name && Some(&one.name) != object.parent.as_ref())
                     && (self.validate)(self.kind, &object.value).is_none();
             }
         }

@@ -316,6 +316,12 @@ fn no_key_outlives_its_session_and_the_way_back_carries_deletions() {
     ] {
         send(new.http(), "PUT", "/v1/config", &entry);
     }
+    let dead_proxy = json!({"Node": "edge", "Address": "127.0.0.7",
+        "Service": {"Service": "proxy", "Kind": "connect-proxy", "Port": 1, "Proxy": {"DestinationServiceName": "db"}},
+        "Check": {"Name": "up", "ServiceID": "proxy", "Status": "critical"}});
+    for side in [old, new] {
+        send(side.http(), "PUT", "/v1/catalog/register", &dead_proxy);
+    }
     let preview = migrate(&cluster, &["-prune", "-dry-run"]).success();
     assert!(
         preview.contains("keys: no longer in the old cluster: revoked"),
@@ -324,7 +330,11 @@ fn no_key_outlives_its_session_and_the_way_back_carries_deletions() {
     assert_eq!(migrate(&cluster, &["-prune", "-verify"]).code, Some(1));
     migrate(&cluster, &["-prune"]).success();
     assert_eq!(new.json("/v1/kv/?keys"), json!(["released"]));
-    for path in ["/v1/session/list", "/v1/config/service-defaults"] {
+    for path in [
+        "/v1/session/list",
+        "/v1/config/service-defaults",
+        "/v1/health/service/proxy?passing",
+    ] {
         assert_eq!(new.json(path), json!([]), "{path}");
     }
 
