@@ -38,8 +38,12 @@ pub(crate) fn inventories(kind: Kind, old: &[Value], new: &[Value]) -> (Inventor
 
 fn inventory(kind: Kind, rows: &[Value]) -> Inventory {
     let mut inventory = Inventory::default();
-    for row in rows {
-        let mut row = row.clone();
+    let mut rows = rows.to_vec();
+    if kind == Kind::BindingRules {
+        // Rules with the same effect are numbered, which needs the same order on both sides.
+        rows.sort_by(|a, b| text(a, "Description").cmp(text(b, "Description")));
+    }
+    for mut row in rows {
         if let Value::Object(fields) = &mut row {
             fields.retain(|field, _| !COMPUTED.contains(&field.as_str()));
         }
@@ -121,12 +125,15 @@ pub(crate) fn follow_renames(copied: &Inventory, old: &Inventory, new: &mut Inve
     }
 }
 
-/// Makes links to policies and roles name them, because their ids differ.
+/// Makes links to policies and roles name them, because their ids differ. Built-in policies have fixed ids, and can be renamed.
 fn with_links_by_name(mut row: Value) -> Value {
     for field in LINKS {
         if let Some(Value::Array(links)) = row.get_mut(field) {
             for link in links {
-                *link = json!({ "Name": text(link, "Name") });
+                *link = match text(link, "ID") {
+                    id if id.starts_with(BUILT_IN) => json!({ "ID": id }),
+                    _ => json!({ "Name": text(link, "Name") }),
+                };
             }
         }
     }
@@ -149,10 +156,19 @@ fn binding_rule(inventory: &mut Inventory, mut row: Value) {
     let id = take(&mut row, "ID");
     let [method, kind, bound, selector] =
         ["AuthMethod", "BindType", "BindName", "Selector"].map(|field| text(&row, field));
-    let name = match selector {
+    let effect = match text(&row["BindVars"], "Name") {
         "" => format!("{method}: {kind} {bound:?}"),
-        selector => format!("{method}: {kind} {bound:?} if {selector}"),
+        variable => format!("{method}: {kind} {bound:?} for {variable:?}"),
     };
+    let first = match selector {
+        "" => effect,
+        selector => format!("{effect} if {selector}"),
+    };
+    let (mut name, mut number) = (first.clone(), 1);
+    while inventory.objects.contains_key(&name) {
+        number += 1;
+        name = format!("{first} ({number})");
+    }
     add(inventory, name, row, id);
 }
 

@@ -196,6 +196,26 @@ fn binding_rules_of_both_sides_meet_although_their_ids_differ() {
 }
 
 #[test]
+fn similar_binding_rules_stay_apart() {
+    let rules = [("a", "web"), ("b", "web"), ("b", "db")]
+        .map(|(description, name)| json!({"Description": description, "BindVars": {"Name": name}}));
+    let reversed: Vec<_> = rules.iter().rev().cloned().collect();
+    let (old, new) = inventories(Kind::BindingRules, &rules, &reversed);
+    assert_eq!(old.objects.len(), 3);
+    assert_eq!(old, new);
+}
+
+#[test]
+fn renamed_built_in_policy_is_linked_by_its_id() {
+    let id = "00000000-0000-0000-0000-000000000001";
+    let (_, role) = only(
+        Kind::Roles,
+        json!({"Policies": [{"ID": id, "Name": "root"}]}),
+    );
+    assert_eq!(role.value["Policies"], json!([{"ID": id}]));
+}
+
+#[test]
 fn auth_method_equals_its_copy_with_defaults() {
     let copy = json!({"Name": "ci", "MaxTokenTTL": "0s", "TokenLocality": "local"});
     let (old, new) = inventories(Kind::AuthMethods, &[json!({"Name": "ci"})], &[copy]);
