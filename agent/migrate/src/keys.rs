@@ -92,7 +92,9 @@ impl Keys<'_> {
     /// Compares both sides. Before a copy, values are read only where both have a key.
     pub(crate) async fn plan(&self) -> Result<(Tally, Plan), Error> {
         let (old, index) = list(self.old, self.prefix).await?;
-        let (new, _) = list(self.new.reader(), self.prefix).await?;
+        let (mut new, _) = list(self.new.reader(), self.prefix).await?;
+        // An agent lists `a/` if nothing is below `a//`. Those keys must not be pruned.
+        new.retain(|key| key.starts_with(self.prefix));
         let mut plan = Plan {
             old,
             new,

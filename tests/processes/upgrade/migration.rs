@@ -338,6 +338,12 @@ fn no_key_outlives_its_session_and_the_way_back_carries_deletions() {
         assert_eq!(new.json(path), json!([]), "{path}");
     }
 
+    let doubled = json!([{"KV": {"Verb": "set", "Key": "a//b"}}]);
+    send(old.http(), "PUT", "/v1/txn", &doubled);
+    new.put("/v1/kv/a/c", "1");
+    migrate(&cluster, &["-prune", "-only=keys", "-prefix=a//"]).success();
+    assert_eq!(new.json("/v1/kv/a?keys"), json!(["a//b", "a/c"]));
+
     // The writers have moved.
     for (side, address) in [(old, "127.0.0.8"), (new, "127.0.0.9")] {
         send(
