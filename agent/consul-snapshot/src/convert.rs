@@ -151,13 +151,15 @@ impl Conversion {
             left_out,
         } = self;
         let exists = |node: &str| nodes.contains_key(&node.to_lowercase());
-        rows.sessions.retain(|session| {
-            if !exists(&session.node) {
+        rows.sessions.retain_mut(|session| {
+            let Some(info) = nodes.get(&session.node.to_lowercase()) else {
                 let reason = "its node is missing, so its locks are released";
                 let id = session.id.to_string();
                 left_out.add(&type_name(record::SESSION), reason, &id);
-            }
-            exists(&session.node)
+                return false;
+            };
+            catalog::link_checks(session, info);
+            true
         });
         let sessions: BTreeSet<Uuid> = rows.sessions.iter().map(|session| session.id).collect();
         for entry in &mut rows.keys {

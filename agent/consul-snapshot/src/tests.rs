@@ -501,6 +501,20 @@ fn a_session_depends_on_the_checks_in_both_fields() {
 }
 
 #[test]
+fn a_check_keeps_its_instance_and_sessions_with_any_status_and_letter_case() {
+    let check = json!({"CheckID": "Sql", "ServiceID": "db", "Status": "unknown"});
+    let converted = convert_records(vec![
+        (0, message(json!({"Node": "n", "Service": {"ID": "Db"}}))),
+        (0, message(json!({"Node": "n", "Check": check}))),
+        (3, message(json!({"Node": "N", "NodeChecks": ["sql"]}))),
+    ]);
+    let check = &converted.rows.nodes[0].checks[0];
+    assert_eq!(check.service_id, "Db");
+    assert_eq!(check.status, CheckStatus::Warning);
+    assert_eq!(converted.rows.sessions[0].node_checks, ["Sql"]);
+}
+
+#[test]
 fn a_lock_ends_with_a_session_whose_node_is_missing() {
     let session = "4ba23497-5cbd-8c79-ba12-337de76e1191";
     let converted = convert_records(vec![

@@ -39,10 +39,12 @@ const ORIGIN: &str = "migrated-from-node";
 const SERVERS: &str = "consul";
 
 /// A node with everything on it: an entry of the catalog, as [`crate::read`] puts it together.
+#[derive(Clone)]
 struct NodeRow<'a> {
     node: &'a Value,
     name: &'a str,
     services: Vec<&'a Value>,
+    services_by_id: &'a Value,
     checks: Vec<&'a Value>,
 }
 
@@ -55,6 +57,7 @@ impl<'a> NodeRow<'a> {
             node,
             name: text(node, "Node"),
             services: services.map_or_else(Vec::new, |all| all.values().collect()),
+            services_by_id: &row["Services"],
             checks: checks.map_or_else(Vec::new, |all| all.iter().collect()),
         }
     }
@@ -67,27 +70,41 @@ impl<'a> NodeRow<'a> {
         !self.is_agent() && self.node["Meta"].get(ORIGIN).is_some()
     }
 
+    /// The ID of a check's instance; empty for a check of the node. Consul links them in any letter case.
+    fn service_of(&self, check: &'a Value) -> &'a str {
+        let id = text(check, "ServiceID");
+        if id.is_empty() || self.services_by_id.get(id).is_some() {
+            return id;
+        }
+        let mut ids = self
+            .services
+            .iter()
+            .copied()
+            .map(|service| text(service, "ID"));
+        ids.find(|other| other.to_lowercase() == id.to_lowercase())
+            .unwrap_or(id)
+    }
+
     /// The state of an instance, from its own checks and those of its node.
     fn state(&self, service: &Value) -> State {
         let ids = ["", text(service, "ID")];
         let checks = self
             .checks
             .iter()
-            .filter(|check| ids.contains(&text(check, "ServiceID")));
-        let states = checks
             .filter(|check| check["Status"] == "critical")
-            .map(|check| {
-                let id = text(check, "CheckID");
-                if id == "_node_maintenance" || id.starts_with("_service_maintenance:") {
-                    State::Maintenance
-                } else if text(check, "Output").is_empty()
-                    && (check["Type"] != "ttl" || check["CreateIndex"] == check["ModifyIndex"])
-                {
-                    State::Unchecked
-                } else {
-                    State::Failing
-                }
-            });
+            .filter(|check| ids.contains(&self.service_of(check)));
+        let states = checks.map(|check| {
+            let id = text(check, "CheckID");
+            if id == "_node_maintenance" || id.starts_with("_service_maintenance:") {
+                State::Maintenance
+            } else if text(check, "Output").is_empty()
+                && (check["Type"] != "ttl" || check["CreateIndex"] == check["ModifyIndex"])
+            {
+                State::Unchecked
+            } else {
+                State::Failing
+            }
+        });
         states.max().unwrap_or(State::Serving)
     }
 
@@ -256,8 +273,7 @@ fn add_of_agent(inventory: &mut Inventory, row: &NodeRow<'_>, agents: &Agents) {
     let renamed = NodeRow {
         node: &node,
         name: &name,
-        services: Vec::new(),
-        checks: row.checks.clone(),
+        ..row.clone()
     };
     add(inventory, &renamed, &services, Owner::Migration);
 }
@@ -315,13 +331,20 @@ fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner:
         );
     }
     for check in &row.checks {
-        let service = text(check, "ServiceID");
+        let service = row.service_of(check);
         let id = match text(check, "CheckID") {
             SERF_HEALTH => COPIED_HEALTH,
             id => id,
         };
         let mut check = without(check, &["Node", "ServiceName", "ServiceTags"]);
         check.insert("CheckID".to_owned(), id.into());
+        check.insert("ServiceID".to_owned(), service.into());
+        // Consul's catalog accepts any status, and treats an unknown one like a warning.
+        if let Some(status) = check.get_mut("Status")
+            && !matches!(status.as_str(), Some("passing" | "critical"))
+        {
+            *status = "warning".into();
+        }
         let value = json!({"Node": row.name, "SkipNodeUpdate": true, "Check": check});
         let (stage, parent) = if service.is_empty() {
             (1, node_name(&node))

@@ -14,7 +14,9 @@ use uuid::Uuid;
 use super::fields::{is_unset, remove, row, set, text, without_unset};
 use super::{PEERING, Refused, UNREADABLE};
 use crate::value::{into_bytes, into_json, take};
-use agent_state::{Check, Locality, Mesh, Node, NodeCoordinate, NodeInfo, Service, VirtualIp};
+use agent_state::{
+    Check, CheckStatus, Locality, Mesh, Node, NodeCoordinate, NodeInfo, Service, Session, VirtualIp,
+};
 use agent_types::coordinate::Coordinate;
 use agent_types::duration;
 
@@ -93,6 +95,11 @@ fn mesh(proxy: &Json, connect: &Json) -> Option<Box<Mesh>> {
 }
 
 fn check(mut fields: Json) -> Result<Check, serde_json::Error> {
+    // Consul's catalog accepts any status, and treats an unknown one like a warning.
+    let status = fields["Status"].as_str();
+    if status.is_some_and(|status| CheckStatus::parse(status).is_none()) {
+        set(&mut fields, "Status", CheckStatus::Warning.as_str().into());
+    }
     let mut definition = without_unset(remove(&mut fields, "Definition"));
     for name in TIMES {
         if let Some(nanoseconds) = definition.get(name).and_then(Json::as_u64) {
@@ -111,11 +118,35 @@ fn check(mut fields: Json) -> Result<Check, serde_json::Error> {
 
 /// The node without the checks of services that could not be converted.
 pub(super) fn without_lost_checks(mut info: NodeInfo) -> NodeInfo {
-    let services = &info.services;
-    let has_service = |id: &str| services.iter().any(|service| service.id == id);
-    info.checks
-        .retain(|check| check.service_id.is_empty() || has_service(&check.service_id));
+    let ids = info.services.iter().map(|service| service.id.as_str());
+    let ids = spellings(ids);
+    info.checks.retain_mut(|check| {
+        let Some(id) = ids.get(&check.service_id.to_lowercase()) else {
+            return check.service_id.is_empty();
+        };
+        Arc::make_mut(check).service_id.clone_from(id);
+        true
+    });
     info
+}
+
+/// Makes a session name its checks as its node spells them.
+pub(super) fn link_checks(session: &mut Session, info: &NodeInfo) {
+    let stored = spellings(info.checks.iter().map(|check| check.check_id.as_str()));
+    let of_services = session.service_checks.iter_mut().flatten();
+    for id in of_services
+        .map(|check| &mut check.id)
+        .chain(&mut session.node_checks)
+    {
+        if let Some(stored) = stored.get(&id.to_lowercase()) {
+            id.clone_from(stored);
+        }
+    }
+}
+
+/// IDs by their lower case. Consul's catalog links rows in any letter case, and this one by their exact IDs.
+fn spellings<'a>(ids: impl Iterator<Item = &'a str>) -> BTreeMap<String, String> {
+    ids.map(|id| (id.to_lowercase(), id.to_owned())).collect()
 }
 
 /// Converts a batch of network coordinates.

@@ -225,3 +225,13 @@ fn maintenance_that_the_new_agent_lacks_is_a_failure() {
         (1, 0)
     );
 }
+
+#[test]
+fn instance_keeps_a_check_with_any_status_and_letter_case() {
+    let mut row = node("ext", &[("Db", 5432)], &[("sql", "db")]);
+    row["Checks"][0]["Status"] = "unknown".into();
+    let (old, _) = inventories(CatalogScope::External, &[row], &[]);
+    let check = &old.objects["service Db on ext"].at_creation["Checks"][0];
+    assert_eq!(check["ServiceID"], "Db");
+    assert_eq!(check["Status"], "warning");
+}
