@@ -26,7 +26,10 @@ const TOKEN_LIFE_MIN: SignedDuration = SignedDuration::from_secs(70);
 
 /// The inventories of both sides.
 pub(crate) fn inventories(kind: Kind, old: &[Value], new: &[Value]) -> (Inventory, Inventory) {
-    let (mut old, new) = (inventory(kind, old), inventory(kind, new));
+    let (mut old, mut new) = (inventory(kind, old), inventory(kind, new));
+    if matches!(kind, Kind::ConfigEntries | Kind::Intentions) {
+        match_letter_case(&old, &mut new);
+    }
     if kind == Kind::Tokens {
         settle_secrets(&mut old, &new);
     }
@@ -121,6 +124,26 @@ pub(crate) fn follow_renames(copied: &Inventory, old: &Inventory, new: &mut Inve
             && let Some(copy) = new.objects.remove(*former)
         {
             new.objects.insert(name.clone(), copy);
+        }
+    }
+}
+
+/// Lists the new side's objects under the old side's spelling of their names, for a new side that ignores letter case.
+/// Otherwise the deletion of one spelling would remove what was just written under the other.
+pub(crate) fn match_letter_case(old: &Inventory, new: &mut Inventory) {
+    let surplus = new
+        .objects
+        .keys()
+        .filter(|name| !old.objects.contains_key(name.as_str()));
+    let surplus: BTreeMap<_, _> = surplus
+        .map(|name| (name.to_lowercase(), name.clone()))
+        .collect();
+    for name in old.objects.keys() {
+        if let Some(other) = surplus.get(&name.to_lowercase())
+            && !new.objects.contains_key(name)
+            && let Some(object) = new.objects.remove(other)
+        {
+            new.objects.insert(name.clone(), object);
         }
     }
 }

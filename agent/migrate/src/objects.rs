@@ -146,6 +146,9 @@ impl Objects<'_> {
             Kind::Nodes => catalog::inventories(self.scope, old_rows, new_rows),
             kind => inventory::inventories(kind, old_rows, new_rows),
         };
+        if self.kind == Kind::Nodes && self.prunes && self.new.reader().is_consul().await? {
+            inventory::match_letter_case(&old, &mut new);
+        }
         if self.kind == Kind::Tokens {
             inventory::leave_out_expiring(&mut old, &new, jiff::Timestamp::now());
         }

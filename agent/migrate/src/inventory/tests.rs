@@ -241,3 +241,12 @@ fn revoked_tokens_are_pruned_except_the_one_in_use() {
     );
     assert_eq!(old.impossible[0].name, "own");
 }
+
+#[test]
+fn entry_whose_name_changes_its_letter_case_is_not_deleted() {
+    let entry = |name: &str| [json!({"Kind": INTENTIONS, "Name": name})];
+    let copied = inventory(Kind::Intentions, &entry("Web"));
+    let (old, new) = inventories(Kind::Intentions, &entry("web"), &entry("Web"));
+    let writes = compare(Some(&copied), &old, &new).writes;
+    assert_eq!((writes.len(), writes[0].name), (1, "web"));
+}
