@@ -311,6 +311,10 @@ fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner:
         ..Object::default()
     };
     let mut registration = without(row.node, &["Datacenter", "Meta"]);
+    // Consul shows a UUID as it was sent.
+    if let Some(Value::String(id)) = registration.get_mut("ID") {
+        id.make_ascii_lowercase();
+    }
     registration.insert("NodeMeta".to_owned(), row.node["Meta"].clone());
     objects.insert(
         node_name(&node),

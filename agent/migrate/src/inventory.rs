@@ -364,6 +364,23 @@ fn config_stage(kind: &str) -> u8 {
 
 fn query(inventory: &mut Inventory, mut row: Value) {
     let id = take(&mut row, "ID");
+    // An agent stores failover targets without peers as a list of datacenters.
+    if let Some(Value::Object(failover)) = row.pointer_mut("/Service/Failover")
+        && let Some(Value::Array(targets)) = failover.get("Targets")
+        && !targets.is_empty()
+        && targets.iter().all(|target| {
+            ["Peer", "Partition", "Namespace"]
+                .iter()
+                .all(|field| text(target, field).is_empty())
+        })
+    {
+        let datacenters: Value = targets
+            .iter()
+            .map(|target| text(target, "Datacenter"))
+            .collect();
+        failover.insert("Datacenters".to_owned(), datacenters);
+        failover.remove("Targets");
+    }
     let is_template =
         (row.get("Template")).is_some_and(|template| !text(template, "Type").is_empty());
     let name = match (text(&row, "Name"), is_template) {

@@ -1,6 +1,6 @@
 //! Objects as both sides show them, and when two of them are the same. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
@@ -61,24 +61,40 @@ impl Inventory {
     }
 }
 
-/// What an absent field is compared as.
-static ABSENT: Value = Value::Null;
+/// Objects in which an empty value differs from none, such as a timeout of 0 or a subset without a filter.
+const EXACT_OBJECTS: [&str; 6] = [
+    "Config",
+    "Limits",
+    "Meta",
+    "NodeMeta",
+    "PassiveHealthCheck",
+    "Subsets",
+];
 
-/// Whether two values mean the same. Versions differ in whether they show a field without content: an absent field equals
-/// null, false, 0, and an empty text, list or object.
+/// Whether two values mean the same. Versions differ in whether they show a field without content: outside of
+/// [`EXACT_OBJECTS`], an absent field equals null, false, 0, and an empty text, list or object.
 pub(crate) fn is_same(a: &Value, b: &Value) -> bool {
     match (a, b) {
-        (Value::Object(a), Value::Object(b)) => {
-            let is_same_field = |key: &String| {
-                is_same(a.get(key).unwrap_or(&ABSENT), b.get(key).unwrap_or(&ABSENT))
-            };
-            a.keys().chain(b.keys()).all(is_same_field)
+        (Value::Object(_) | Value::Null, Value::Object(_) | Value::Null) => {
+            set_fields(a).union(&set_fields(b)).all(|field| {
+                let (a, b) = (&a[*field], &b[*field]);
+                is_same(a, b) && (!EXACT_OBJECTS.contains(field) || set_fields(a) == set_fields(b))
+            })
         }
         (Value::Array(a), Value::Array(b)) => {
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_same(a, b))
         }
         _ => a == b || (is_empty(a) && is_empty(b)),
     }
+}
+
+/// The names of an object's fields that are not null.
+fn set_fields(value: &Value) -> BTreeSet<&str> {
+    let fields = value.as_object().into_iter().flatten();
+    fields
+        .filter(|(_, value)| !value.is_null())
+        .map(|(name, _)| name.as_str())
+        .collect()
 }
 
 fn is_empty(value: &Value) -> bool {
@@ -118,6 +134,7 @@ mod tests {
             json!({"Name": "a", "Tags": ["x", ""]}),
             json!({"Name": "a", "Tags": ["y"]}),
             json!({"Name": "a"}),
+            json!({"Name": "a", "Tags": ["x"], "Proxy": {"Config": {"timeout_ms": 0}}}),
             json!({"Name": "a", "Tags": ["x"], "Port": 1}),
         ] {
             assert!(!is_same(&small, &other), "{other}");

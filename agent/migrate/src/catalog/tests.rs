@@ -49,7 +49,7 @@ fn external_nodes_are_copied_whole_and_agents_nodes_left_out() {
     ];
     assert_eq!(names(&old), wanted);
     assert_eq!(old.left_out[0].name, "web1");
-    let registration = json!({"ID": "id of Ext", "Node": "Ext", "Address": "address of Ext", "NodeMeta": {"rack": "1"}});
+    let registration = json!({"ID": "id of ext", "Node": "Ext", "Address": "address of Ext", "NodeMeta": {"rack": "1"}});
     assert_eq!(old.objects["node ext"].value, registration);
     let service = json!({"Node": "Ext", "SkipNodeUpdate": true,
         "Service": {"ID": "db", "Service": "db", "Port": 5432, "Address": ""}});

@@ -250,3 +250,12 @@ fn entry_whose_name_changes_its_letter_case_is_not_deleted() {
     let writes = compare(Some(&copied), &old, &new).writes;
     assert_eq!((writes.len(), writes[0].name), (1, "web"));
 }
+
+#[test]
+fn failover_targets_equal_their_datacenters() {
+    let query = |failover: Value| only(Kind::Queries, json!({"Service": {"Failover": failover}}));
+    assert_eq!(
+        query(json!({"Targets": [{"Peer": "", "Datacenter": "west"}]})),
+        query(json!({"Datacenters": ["west"]}))
+    );
+}
