@@ -275,7 +275,7 @@ impl Keys<'_> {
                 Some(_) => Entries::Read(Vec::new()),
             };
             let Visited { tally, marks } = &mut visited;
-            let (old, new) = match (old, new) {
+            let (mut old, new) = match (old, new) {
                 (Entries::Read(old), Entries::Read(new)) => (old, new),
                 (Entries::Refused(side), _) | (_, Entries::Refused(side)) => {
                     let reason = format!(
@@ -293,6 +293,15 @@ impl Keys<'_> {
                     continue;
                 }
             };
+            for name in &keys[piece.range] {
+                if is_garbled(self.old, name).await? {
+                    old.retain(|pair| pair.key != *name);
+                    tally.failed.push(Omission {
+                        name: name.clone(),
+                        reason: "its name is not UTF-8: rename it in the old cluster".to_owned(),
+                    });
+                }
+            }
             tally.locked += old.iter().filter(|pair| pair.session.is_some()).count();
             let (old, ephemeral) = self.split_ephemeral(old, tally).await?;
             let outdated = |key: &String| {
@@ -498,6 +507,12 @@ async fn list(side: &ReadOnly, prefix: &str) -> Result<(Vec<String>, u64), Error
     Ok((keys, index))
 }
 
+/// Whether a listed name is not that of its key, because Consul's JSON has replaced bytes that are not UTF-8.
+async fn is_garbled(side: &ReadOnly, name: &str) -> Result<bool, Error> {
+    Ok(name.contains(char::REPLACEMENT_CHARACTER)
+        && side.get(&path(name)).await?.status == StatusCode::NOT_FOUND)
+}
+
 /// The rows of an answer, and its index. The KV store answers with 404 if it has none. A 404 without an index is that of a
 /// proxy: taken for an empty store, it would make the copy follow with deletions.
 fn rows<T: DeserializeOwned>(
@@ -647,6 +662,13 @@ mod tests {
         assert_eq!(requests[4..], ["PUT /v1/kv/a?flags=0"]);
         let failed: Vec<_> = tally.failed.iter().map(|one| one.name.as_str()).collect();
         assert_eq!(failed, ["b\u{1}"]);
+    }
+
+    #[tokio::test]
+    async fn key_whose_name_is_not_utf8_is_reported() {
+        let old = [(200, r#"["caf\ufffd"]"#), (404, ""), (404, "")];
+        let (tally, _) = copy(&old, &[(404, ""), (404, "")]).await;
+        assert_eq!(tally.failed.len(), 1);
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use agent_client::escape_path;
+use agent_client::{escape_path, query};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hyper::StatusCode;
 use serde_json::{Map, Value, json};
@@ -174,8 +174,7 @@ async fn with_everything_on_them(
         }
         // The node as it is now: an agent may have taken it over since the list. If it is gone, so are its checks, and
         // that of an agent would look like an external one.
-        let path = format!("/v1/catalog/node/{}", escape_path(text(&node, "Node")));
-        let (mut row, _): (Option<Map<String, Value>>, u64) = side.json(&path).await?;
+        let mut row = node_with_services(side, &node).await?;
         if let Some(row) = &mut row {
             row.insert("Checks".to_owned(), checks.into());
         }
@@ -198,6 +197,37 @@ async fn with_everything_on_them(
         }
     }
     Ok(rows)
+}
+
+/// A listed node and its services by ID; `None` if the node is gone.
+async fn node_with_services(
+    side: &ReadOnly,
+    node: &Value,
+) -> Result<Option<Map<String, Value>>, Error> {
+    let path = format!("/v1/catalog/node/{}", escape_path(text(node, "Node")));
+    let response = side.get(&path).await?;
+    if !response.status.is_redirection() {
+        return side.decode(&path, response).map(|(row, _)| row);
+    }
+    // Consul redirects a name with `//`, such as a URL.
+    let filter = format!("Node == `{}`", text(node, "Node"));
+    let path = format!(
+        "/v1/internal/ui/nodes{}",
+        query([("filter", Some(filter.as_str()))])
+    );
+    let (found, _): (Vec<Value>, u64) = side.json(&path).await?;
+    Ok(found
+        .iter()
+        .find(|row| row["Node"] == node["Node"])
+        .map(|row| {
+            let services = row["Services"].as_array().into_iter().flatten();
+            let services =
+                services.map(|service| (text(service, "ID").to_owned(), service.clone()));
+            Map::from_iter([
+                ("Node".to_owned(), node.clone()),
+                ("Services".to_owned(), Value::Object(services.collect())),
+            ])
+        }))
 }
 
 /// All checks, by the name of their node in lower case.
@@ -286,5 +316,14 @@ mod tests {
         assert_eq!(count(Kind::ConfigEntries, &answers).await.unwrap(), 3);
         answers[5] = (403, "Permission denied");
         assert!(count(Kind::ConfigEntries, &answers).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn node_whose_name_is_redirected_is_read_from_a_list() {
+        let nodes = (200, r#"[{"Node": "a//b"}]"#);
+        let whole = (200, r#"[{"Node": "a//b", "Services": [{"ID": "db"}]}]"#);
+        let answers = [nodes, (200, "[]"), (301, ""), whole, (200, "[]")];
+        let rows = listing(Kind::Nodes, &answers).await.unwrap().rows;
+        assert_eq!(rows[0]["Services"]["db"]["ID"], "db");
     }
 }
