@@ -153,8 +153,12 @@ impl<'a> Migration<'a> {
     /// # Errors
     /// What prevented the last comparison. Earlier errors are reported to the observer, and retried.
     pub async fn follow(&mut self, stop: &Notify) -> Result<Tallies, Error> {
-        let mut watches: FuturesUnordered<_> =
-            self.watches().into_iter().map(Watch::next).collect();
+        let observer = self.observer;
+        let mut watches: FuturesUnordered<_> = self
+            .watches()
+            .into_iter()
+            .map(|watch| watch.next(observer))
+            .collect();
         let mut changed = BTreeSet::new();
         let mut next_update = Instant::now();
         loop {
@@ -162,7 +166,7 @@ impl<'a> Migration<'a> {
                 () = stop.notified() => break,
                 Some(watch) = watches.next() => {
                     changed.insert(watch.kind);
-                    watches.push(watch.next());
+                    watches.push(watch.next(observer));
                 }
                 () = sleep_until(next_update), if !changed.is_empty() => {
                     let began = Instant::now();
@@ -327,11 +331,16 @@ struct Watch {
 }
 
 impl Watch {
-    /// Waits for the next change.
-    async fn next(mut self) -> Self {
+    /// Waits for the next change. Reports the start and the end of each outage.
+    async fn next(mut self, observer: &dyn Observer) -> Self {
+        let mut is_failing = false;
         loop {
             let began = Instant::now();
-            match self.side.next_index(&self.path, self.index).await {
+            let result = self.side.next_index(&self.path, self.index).await;
+            if result.is_ok() && std::mem::take(&mut is_failing) {
+                observer.note(&format!("Following {} again", self.kind.name()));
+            }
+            match result {
                 Ok(index) if index != self.index => {
                     self.index = index;
                     return self;
@@ -347,9 +356,51 @@ impl Watch {
                     sleep(POLL_PAUSE).await;
                     return self;
                 }
-                // The update that follows tells about a lasting error.
-                Err(_) => sleep(FAILURE_PAUSE).await,
+                Err(error) => {
+                    if !std::mem::replace(&mut is_failing, true) {
+                        let kind = self.kind.name();
+                        observer.note(&format!(
+                            "Warning: cannot follow {kind}: {error}; trying again"
+                        ));
+                    }
+                    sleep(FAILURE_PAUSE).await;
+                }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::Side;
+    use agent_client::Client;
+    use agent_env::SeededRandom;
+    use agent_testing::ScriptedServer;
+
+    impl Observer for Notify {
+        fn progress(&self, _: Kind, _: usize, _: usize) {}
+        fn note(&self, _: &str) {
+            self.notify_one();
+        }
+    }
+
+    #[tokio::test]
+    async fn watch_that_fails_is_reported() {
+        let server = ScriptedServer::start(&[(403, "ACL not found"), (200, "[]")]).await;
+        let client = Client::new(&server.address).expect("an address");
+        let watch = Watch {
+            side: ReadOnly::new(client, Side::Old, Arc::new(SeededRandom::new(1))),
+            kind: Kind::Tokens,
+            path: list_path(Kind::Tokens).to_owned(),
+            index: 0,
+        };
+        let noted = Notify::new();
+        tokio::select! {
+            () = noted.notified() => {}
+            _ = watch.next(&noted) => panic!("the error was not reported"),
         }
     }
 }
