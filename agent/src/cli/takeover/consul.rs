@@ -85,7 +85,7 @@ impl Consul {
         };
         let Some(id) = id.parse().ok().filter(|_| is_own) else {
             return Err(Failure::Message(format!(
-                "Cannot find the node ID of {node} in {}. Run this command on the machine of {node}, as the agent's user or as root; -data-dir gives another path.",
+                "Cannot find the node ID of {node} in {}. Run this command on the machine of {node}, as the agent's user or as root; -data-dir gives another path. If Consul's configuration sets node_id, delete the outdated file node-id there.",
                 directory.display()
             )));
         };
