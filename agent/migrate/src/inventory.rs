@@ -391,6 +391,17 @@ fn query(inventory: &mut Inventory, mut row: Value) {
     if !text(&row, "Session").is_empty() {
         return inventory.leave_out(name, "bound to a session, and sessions are not copied");
     }
+    let service = &row["Service"];
+    let targets = service["Failover"]["Targets"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    if targets
+        .chain([service])
+        .any(|one| !text(one, "Peer").is_empty())
+    {
+        return inventory.fail(name, "it names a peer, and peerings are not copied");
+    }
     add(inventory, name, row, id);
 }
 

@@ -259,3 +259,9 @@ fn failover_targets_equal_their_datacenters() {
         query(json!({"Datacenters": ["west"]}))
     );
 }
+
+#[test]
+fn query_for_a_peer_does_not_become_a_local_one() {
+    let found = inventory(Kind::Queries, &[json!({"Service": {"Peer": "other"}})]);
+    assert_eq!((found.objects.len(), found.impossible.len()), (0, 1));
+}
