@@ -168,6 +168,15 @@ impl Request {
     }
 }
 
+/// Parameters that are ignored if their value is malformed: switches that delete more, and those that only delay a read.
+const IGNORED_IF_MALFORMED: [&str; 5] = [
+    "recurse",
+    "prune",
+    "replace-existing-checks",
+    "index",
+    "wait",
+];
+
 /// The parameters of a query string, in their order.
 ///
 /// Stored in two allocations, because ten thousand blocking queries hold theirs while they wait.
@@ -191,8 +200,14 @@ impl Params {
                 continue;
             }
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let [name, value] =
+            let is_ignored = IGNORED_IF_MALFORMED.contains(&name)
+                && (value.contains(';') || decode(value, true).is_none());
+            let [mut name, value] =
                 [name, value].map(|raw| decode(raw, true).unwrap_or(Cow::Borrowed(raw)));
+            if is_ignored {
+                // No route has this name, so the response warns of it.
+                name.to_mut().push_str(" (malformed)");
+            }
             let name_end = text.len() + name.len();
             let ends_at = (
                 u32::try_from(name_end),

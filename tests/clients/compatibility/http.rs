@@ -22,7 +22,7 @@ pub(super) const GENERAL: &[&str] = &[
 pub(super) const DETAILS: &[&str] = &[
     "Responses can have more of the `X-Consul-` headers than in Consul, but errors have no index.",
     "Only compressed responses have the header `Vary`.",
-    "A query parameter with `;` or an invalid escape is taken literally, and an invalid `Cache-Control` is ignored. Consul refuses both.",
+    "A query parameter with `;` or an invalid escape is taken literally or ignored with a warning, and an invalid `Cache-Control` is ignored. Consul refuses both.",
     "`?max_stale=0s` allows a stale read of no age, a negative `?wait=` is refused, and routes about the agent itself refuse an unknown `?dc=`. Consul ignores all three.",
     "Empty lists and maps are `[]` and `{}`, where Consul sometimes has `null`.",
     "Some fields without a value are left out or empty, where Consul shows a default.",

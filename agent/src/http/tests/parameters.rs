@@ -61,3 +61,15 @@ async fn unknown_fields_of_sessions_and_chains_are_named() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_malformed_parameter_neither_widens_a_delete_nor_fails_a_wait() {
+    let bench = TestServer::new();
+    bench.put("/v1/kv/a/k", "v").await.is(200, "true");
+    for query in ["recurse=1;dc=dc2", "recurse=%"] {
+        let deleted = bench.delete(&format!("/v1/kv/a?{query}")).await;
+        let warning = deleted.header("x-consul-query-warning");
+        assert!(warning.contains("recurse (malformed)"), "{warning}");
+        bench.get("/v1/kv/a/k?raw&wait=1s;").await.is(200, "v");
+    }
+}
