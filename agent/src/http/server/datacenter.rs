@@ -1,6 +1,6 @@
 //! `?dc=`: forwards requests to other datacenters.
 
-use super::route::{Catalog, Connect, Coordinate, Event, Route};
+use super::route::{Catalog, Connect, Coordinate, Event, Operator, Route};
 use super::{ResponseFuture, Server};
 use crate::http::error::Error;
 use crate::http::request::{Params, Request};
@@ -16,9 +16,14 @@ pub(crate) enum Destination {
     Local(String),
 }
 
-/// Turns `?datacenter=` into `?dc=`, over which it takes precedence as in Consul. Routes about this agent ignore it.
+/// Turns `?datacenter=` into `?dc=`, over which it takes precedence as in Consul. Routes about this agent or
+/// about all datacenters ignore it.
 pub(super) fn apply_alias(settings: &Settings, route: Route, method: &str, params: &mut Params) {
-    if let Some(name) = params.non_empty("datacenter").map(str::to_owned)
+    if let Some(name) = params.non_empty("datacenter").map(str::to_ascii_lowercase)
+        && !matches!(
+            route,
+            Route::Connect(Connect::Authorize) | Route::Operator(Operator::Keyring)
+        )
         && !matches!(
             destination(settings, route, method, Some(&name)),
             Some(Destination::Local(_))
@@ -92,6 +97,19 @@ mod tests {
     use super::super::route::{Agent, Config};
     use super::*;
     use crate::http::tests::settings;
+
+    #[test]
+    fn the_alias_has_any_case_and_does_not_move_an_authorization() {
+        for (route, wanted) in [
+            (Route::Txn, Some("dc2")),
+            (Route::Connect(Connect::Authorize), None),
+            (Route::Operator(Operator::Keyring), None),
+        ] {
+            let mut params = Params::parse("datacenter=DC2");
+            apply_alias(&settings(), route, "POST", &mut params);
+            assert_eq!(params.get("dc"), wanted, "{route:?}");
+        }
+    }
 
     fn to(route: Route, method: &str, asked: Option<&str>) -> Option<Destination> {
         let settings = Settings {
