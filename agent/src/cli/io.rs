@@ -114,9 +114,13 @@ impl Io<'_> {
         1
     }
 
-    /// Prints the warnings of a response about input that has no effect.
+    /// Prints the warnings of a response about what it has ignored or left out.
     pub(crate) fn warn_of(&mut self, response: &agent_client::Response) {
-        for header in ["X-Consul-Config-Warning", "X-Consul-Body-Warning"] {
+        for header in [
+            "X-Consul-Config-Warning",
+            "X-Consul-Body-Warning",
+            "X-Consul-Usage-Warning",
+        ] {
             let values = response.headers.get_all(header).iter();
             let values = values.filter_map(|value| value.to_str().ok());
             for warning in values.flat_map(|value| value.split("; ")) {

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::cli::api::{ApiFlags, ServerFlags};
 use crate::cli::{CommandResult, Failure, Io, flags, table};
-use agent_client::query;
+use agent_client::{Response, query};
 
 /// Number of spaces between columns, as in Consul's output of this command.
 const GAP: usize = 6;
@@ -61,8 +61,12 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     let client = flags.api.client(io)?;
     let path = format!("/v1/operator/usage{}", query(params));
-    let usage = client.get_json(&path).await;
-    let Usage { usage } = usage.map_err(Failure::because("Error fetching usage information"))?;
+    let failed = "Error fetching usage information";
+    let response = client.get(&path).await.and_then(Response::success);
+    let response = response.map_err(Failure::because(failed))?;
+    io.warn_of(&response);
+    let Usage { usage } =
+        serde_json::from_slice(&response.body).map_err(Failure::because(failed))?;
     if !connect {
         write!(io.out, "{}", of_billable(&usage, all))?;
     }

@@ -9,7 +9,7 @@ use super::catalog::unexpected;
 use crate::http::blocking::{BodyMeta, Read, read_now};
 use crate::http::error::Error;
 use crate::http::request::Request;
-use crate::http::response::Response;
+use crate::http::response::{Response, Value};
 use crate::http::{Api, Server};
 use agent_state::{Answer, NodeInfo, Query, Service};
 
@@ -64,7 +64,7 @@ pub(crate) async fn top<A: Api>(server: &Server<A>, request: &Request) -> Result
     Ok(server.json(&request.params, &report))
 }
 
-/// Counts nodes and services, with `?global` those of every datacenter.
+/// Counts nodes and services, with `?global` those of every datacenter that answers.
 pub(crate) async fn usage<A: Api>(
     server: &Server<A>,
     request: &Request,
@@ -82,11 +82,19 @@ pub(crate) async fn usage<A: Api>(
         return Err(unexpected());
     };
     let mut all = vec![(server.datacenter().to_owned(), nodes)];
+    let mut missing = Vec::new();
     if params.has("global") {
         for datacenter in server.api().datacenters().await? {
             if datacenter.name != server.datacenter() {
-                let nodes = nodes_in(server, request, &datacenter.name).await?;
-                all.push((datacenter.name, nodes));
+                let remote = server.for_datacenter(&datacenter.name);
+                match read_now(&remote, params, Query::NodeInfos { node: None }).await {
+                    Ok(Answer::NodeInfos(nodes)) => all.push((datacenter.name, nodes)),
+                    Ok(_) => return Err(unexpected()),
+                    Err(error) => missing.push(format!(
+                        "{} is not counted: {}",
+                        datacenter.name, error.text
+                    )),
+                }
             }
         }
     }
@@ -95,23 +103,11 @@ pub(crate) async fn usage<A: Api>(
         .map(|(name, nodes)| (name.as_str(), count(nodes)))
         .collect();
     let shown = Usage { usage, meta };
-    Ok(headers.add_to(server.json(params, &shown)))
-}
-
-async fn nodes_in<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    datacenter: &str,
-) -> Result<Vec<NodeInfo>, Error> {
-    let remote = server.for_datacenter(datacenter);
-    match read_now(&remote, &request.params, Query::NodeInfos { node: None }).await {
-        Ok(Answer::NodeInfos(nodes)) => Ok(nodes),
-        Ok(_) => Err(unexpected()),
-        Err(Error { status, text }) => Err(Error {
-            status,
-            text: format!("datacenter {datacenter}: {text}").into(),
-        }),
+    let mut response = headers.add_to(server.json(params, &shown));
+    if !missing.is_empty() {
+        response.set("X-Consul-Usage-Warning", Value::Text(missing.join("; ")));
     }
+    Ok(response)
 }
 
 fn count(nodes: &[NodeInfo]) -> Counts<'_> {

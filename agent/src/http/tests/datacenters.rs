@@ -58,15 +58,13 @@ async fn global_usage_has_every_datacenter_or_names_the_missing_one() {
         .put("/v1/catalog/register?dc=dc2", web("10.0.0.1", ""))
         .await
         .is(200, "true");
-    let path = "/v1/operator/usage?global";
-    assert!(bench.get(path).await.body.starts_with("datacenter dc3: "));
-    bench
-        .fake
-        .others
-        .lock()
-        .unwrap()
-        .retain(|(name, _)| name == "dc2");
-    let found = bench.get(path).await.json();
+    let found = bench.get("/v1/operator/usage?global").await;
+    assert!(
+        found
+            .header("x-consul-usage-warning")
+            .starts_with("dc3 is not counted: ")
+    );
+    let found = found.json();
     assert_eq!(found["Usage"]["dc1"]["Nodes"], 0);
     assert_eq!(found["Usage"]["dc2"]["Nodes"], 1);
 }
