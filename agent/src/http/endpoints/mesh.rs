@@ -71,8 +71,11 @@ pub(crate) async fn discovery_chain<A: Api>(
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Overrides {
+    #[serde(alias = "override_mesh_gateway")]
     overridemeshgateway: Gateway,
+    #[serde(alias = "override_protocol")]
     overrideprotocol: String,
+    #[serde(alias = "override_connect_timeout")]
     overrideconnecttimeout: Value,
 }
 

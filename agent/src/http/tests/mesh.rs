@@ -80,6 +80,8 @@ async fn discovery_chains_are_compiled_and_support_blocking_queries() {
         ),
         (&json!("tcp"), &json!("7s"), &json!("local"))
     );
+    let snake_case = r#"{"override_protocol": "TCP", "override_connect_timeout": "7s", "override_mesh_gateway": {"mode": "local"}}"#;
+    assert_eq!(post(snake_case).await.json()["Chain"], chain);
     let nanos = post(r#"{"OverrideConnectTimeout": 2000000000}"#)
         .await
         .json();
