@@ -41,7 +41,6 @@ const RULES: &[(&[&str], &str, When)] = &[
     (&["keyring"], "-relay-factor", Always("members respond directly")),
     (&["kv get"], "-base64", With("-keys")),
     (&["kv get"], "-separator", Without("-keys")),
-    (&["kv get"], "-separator", With("-recurse")),
     (&["lock"], "-timeout", With("-try")),
     (&["login"], "-oidc-callback-listen-addr", Without("-type=oidc")),
     (&["operator raft recover"], "-data-dir", With("-dry-run")),

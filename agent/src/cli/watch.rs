@@ -2,12 +2,12 @@
 
 use std::process::Stdio;
 
-use clap::Parser;
+use clap::{CommandFactory as _, Parser};
 use serde_json::Value;
 
 use super::api::{ApiFlags, ServerFlags};
 use super::child_process::{self, RunningCommand, StopSignals};
-use super::{CommandResult, Failure, Io, ignored};
+use super::{CommandResult, Failure, Io, flags, ignored};
 use crate::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX, Target, Watched};
 use agent_client::Client;
 use agent_env::{Backoff, OsRandom};
@@ -109,7 +109,10 @@ fn join_passingonly(args: &[String]) -> Vec<String> {
         matches!(pair[0].as_str(), "-passingonly" | "--passingonly")
             && agent_types::go_bool::parse(&pair[1]).is_some()
     };
-    if let Some(at) = args.windows(2).position(has_value) {
+    if let Some(at) = args.windows(2).position(has_value)
+        && flags::normalise(&args[..at], &Flags::command(), |_| None)
+            .is_ok_and(|before| before.first_argument().is_none())
+    {
         let value = args.remove(at + 1);
         args[at] = format!("-passingonly={value}");
     }
@@ -182,7 +185,12 @@ fn start(flags: &Flags, value: &Value, index: u64) -> Result<RunningCommand, Fai
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::flags;
+
+    #[test]
+    fn the_arguments_of_the_handler_stay_as_they_are() {
+        let args = ["-type=nodes", "handler", "-passingonly", "true"].map(str::to_owned);
+        assert_eq!(join_passingonly(&args), args);
+    }
 
     fn path(args: &[&str]) -> Result<String, String> {
         let args: Vec<_> = args.iter().map(|&a| a.to_owned()).collect();

@@ -160,7 +160,7 @@ pub(super) fn missing() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn table(page: &mut String) {
-    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. A command finishes its work when its output is closed. Command lines run in `/bin/sh`, whatever `SHELL` is. `consul` may be a link to `agent`. Of the proxies in `HTTP_PROXY` and `HTTPS_PROXY`, only those with `http://` are used.\n\n");
+    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. A command finishes its work when its output is closed. Command lines run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps every slash of a key. `consul` may be a link to `agent`. Of the proxies in `HTTP_PROXY` and `HTTPS_PROXY`, only those with `http://` are used.\n\n");
     page.push_str("| verb | status | note |\n| --- | --- | --- |\n");
     for (verb, status, note) in ROWS {
         let _ = writeln!(page, "| `{verb}` | {} | {note} |", label(*status));

@@ -23,15 +23,15 @@ struct Flags {
     /// Print the metadata of each key: indexes, flags and session
     #[arg(long)]
     detailed: Option<bool>,
-    /// List the names of the keys with the prefix, each up to the next -separator unless -recurse is given
+    /// List the names of the keys with the prefix, each up to the next -separator
     #[arg(long)]
     keys: Option<bool>,
     /// Print all keys with the prefix and their values
     #[arg(long)]
     recurse: Option<bool>,
-    /// Separator at which -keys groups keys
-    #[arg(long, default_value = "/")]
-    separator: String,
+    /// Separator at which -keys groups keys [default: /, with -recurse none]
+    #[arg(long)]
+    separator: Option<String>,
     /// Key or prefix
     key: Vec<String>,
 }
@@ -55,15 +55,12 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             query([more, &params[..]].concat())
         )
     };
-    if on(flags.keys) && !(on(flags.recurse) && on(flags.detailed)) {
+    let default = if on(flags.recurse) { "" } else { "/" };
+    let separator = flags.separator.as_deref().unwrap_or(default);
+    if on(flags.keys) && !(on(flags.recurse) && on(flags.detailed) && separator.is_empty()) {
         if on(flags.detailed) {
-            io.warn("Warning: -detailed has no effect on 'kv get' with -keys: add -recurse");
+            io.warn("Warning: -detailed has no effect on 'kv get' with -keys: use -recurse without -separator");
         }
-        let separator = if on(flags.recurse) {
-            ""
-        } else {
-            &flags.separator
-        };
         let path = list(&[("keys", None), ("separator", Some(separator))]);
         let keys = omissions.read_list::<String>(&client, &path).await;
         omissions.warn(io);

@@ -307,3 +307,9 @@ fn a_check_beside_its_service_is_named() {
         "{ran:?}"
     );
 }
+
+#[test]
+fn a_given_separator_also_applies_with_recurse() {
+    let ran = ran("kv get -keys -recurse -separator=x a", &[(200, "[]")]);
+    assert_eq!(ran.sent, ["GET /v1/kv/a?keys&separator=x"]);
+}
