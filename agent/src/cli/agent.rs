@@ -492,7 +492,8 @@ mod tests {
             "default_query_time",
             "max_query_time",
             "raft_trailing_logs",
-            "check_output_max_size and related settings",
+            "check_output_max_size",
+            "enable_script_checks",
             "retry_join_wan and related settings",
             "ui_config",
         ] {

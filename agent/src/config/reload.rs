@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use agent_types::Secret;
 
-use super::{Acl, Config, Dns, LogSettings, RaftSettings, Tokens, UiConfig};
+use super::{Acl, CheckSettings, Config, Dns, LogSettings, RaftSettings, Tokens, UiConfig};
 
 /// Keys of the settings that differ between two configurations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -104,12 +104,11 @@ impl Config {
                 pid_file: "pid_file",
                 tagged_addresses: "tagged_addresses",
                 config_entries: "config_entries",
-                check_settings: "check_output_max_size and related settings",
                 wan: "retry_join_wan and related settings",
                 primary_datacenter: "primary_datacenter",
                 translate_wan_addrs: "translate_wan_addrs",
             }
-            separate { data_dir, raft, log, acl, ui_config, dns, }
+            separate { data_dir, raft, log, acl, ui_config, dns, check_settings, }
         );
         diff.add_separate(old, new);
         diff
@@ -194,7 +193,35 @@ impl Diff {
         if *level != new.log.level {
             self.live.push("log_level");
         }
+        let CheckSettings {
+            output_max_size,
+            update_interval,
+            discard_output,
+            enable_script_checks,
+            enable_local_script_checks,
+        } = old.check_settings;
+        let checks = new.check_settings;
         for (same, key) in [
+            (
+                output_max_size == checks.output_max_size,
+                "check_output_max_size",
+            ),
+            (
+                update_interval == checks.update_interval,
+                "check_update_interval",
+            ),
+            (
+                discard_output == checks.discard_output,
+                "discard_check_output",
+            ),
+            (
+                enable_script_checks == checks.enable_script_checks,
+                "enable_script_checks",
+            ),
+            (
+                enable_local_script_checks == checks.enable_local_script_checks,
+                "enable_local_script_checks",
+            ),
             (!both_permanent || old.data_dir == new.data_dir, "data_dir"),
             (
                 snapshot_threshold == new.raft.snapshot_threshold,
