@@ -1,7 +1,7 @@
 //! Settings of the DNS server. Pure.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use super::Error;
@@ -168,7 +168,7 @@ fn recursors(layer: &Layer) -> Result<Vec<SocketAddr>, Error> {
         .recursors
         .iter()
         .filter(|text| !text.trim().is_empty())
-        .map(|text| match text.trim().parse::<IpAddr>() {
+        .map(|text| match parse_ip("recursors", text) {
             Ok(ip) => Ok(SocketAddr::new(ip, 53)),
             Err(_) => parse_value("recursors", text, "an ip address, or one with a port"),
         })

@@ -18,7 +18,7 @@ pub(super) fn extract(root: &mut Node) -> Result<Vec<ConfigEntry>, TreeError> {
     };
     let (blocks, others) = std::mem::take(keys)
         .into_iter()
-        .partition::<Vec<_>, _>(|entry| entry.key == BLOCK);
+        .partition::<Vec<_>, _>(|entry| entry.key.eq_ignore_ascii_case(BLOCK));
     *keys = others;
     let mut found = Vec::new();
     for block in blocks.into_iter().flat_map(|entry| items(entry.node)) {
@@ -29,7 +29,7 @@ pub(super) fn extract(root: &mut Node) -> Result<Vec<ConfigEntry>, TreeError> {
             _ => return Err(error(at, format!("{BLOCK}: expected a block"))),
         };
         for key in keys {
-            if key.key != KEY {
+            if !key.key.eq_ignore_ascii_case(KEY) {
                 let text = format!("invalid config key {BLOCK}.{}", key.key);
                 return Err(error(key.at, text));
             }

@@ -556,8 +556,18 @@ fn ipv6_addresses_may_have_brackets() {
     assert_eq!(config.rpc_advertise().to_string(), "[fd00::1]:8300");
     let http = "[::]:8500".parse().expect("valid");
     assert_eq!(config.http, [HttpAddress::Tcp(http)]);
+    let loaded = load_with(r#", "recursors": ["[::1]"]"#).expect("valid");
+    assert_eq!(loaded.config.dns.recursors[0].to_string(), "[::1]:53");
     let refused = error(load_with(r#", "bind_addr": "[10.0.0.1]""#));
     assert!(refused.contains("must be an ip address"), "{refused}");
+}
+
+#[test]
+fn the_block_of_config_entries_has_any_case() {
+    let loaded = load_with(
+        r#", "Config_Entries": {"Bootstrap": [{"Kind": "service-defaults", "Name": "a"}]}"#,
+    );
+    assert_eq!(loaded.expect("valid").config.config_entries.len(), 1);
 }
 
 #[test]
