@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -145,6 +146,9 @@ pub(crate) fn run(
     finished.map_err(failed("complete the clone in", &config.data_dir))?;
     let log = shortage::retry(|| Log::install(&config.log))?;
     let _flush = FlushOnDrop(log.clone());
+    let runtime = shortage::retry(agent_env::main_runtime)?;
+    // Before the PID file invites signals.
+    let hangups = signals::catch_nonfatal(runtime.handle())?;
     let _pid_file = PidFile::write(&config)?;
     let node_id = text_file::read(config.data_dir.join("node-id")).ok();
     let banner = banner::print(&config, node_id.as_deref().map(str::trim));
@@ -155,7 +159,8 @@ pub(crate) fn run(
     }
     let here = owner::of_pod(variable);
     set_aside::if_ordered(&config, here.as_deref())?;
-    let main = shortage::retry(agent_env::main_runtime)?;
+    // Moved, so that the runtime ends before the PID file is deleted.
+    let main = runtime;
     let former_members = main.block_on(takeover::at_start(&Env::real(), &config))?;
     if config.server {
         let env = Env::real();
@@ -187,6 +192,7 @@ pub(crate) fn run(
         log,
         &former_members,
         signals::shutdown_delay(variable)?,
+        hangups,
     ))
 }
 
@@ -225,6 +231,7 @@ async fn serve(
     log: Log,
     former_members: &[SocketAddr],
     shutdown_delay: Duration,
+    mut hangups: tokio::signal::unix::Signal,
 ) -> Result<u8, Error> {
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
     let mut signals = signals::listen(shutdown_delay)?;
@@ -263,9 +270,13 @@ async fn serve(
     });
     let api = bound.serve(&node, env, log, reloader.clone());
     let _auto_reload = auto_reload.map(|start| start());
+    let is_reload_pending = hangups.recv().now_or_never().is_some();
     tracing::info!(target: "agent", "Consul agent running!");
     // Without waiting for other servers: a unit that joins only later would be killed and started again and again.
     reloader.service_manager().ready();
+    if is_reload_pending {
+        reloader.reload_in_background().await;
+    }
     let code = run_until_exit(&node, &mut signals, &reloader, LEAVE_TIME_MAX).await;
     watchdog.expect_exit(code);
     api.close().await;
@@ -291,7 +302,7 @@ async fn start(
     Ok((node, bound))
 }
 
-/// Waits for a signal that ends the process. SIGHUP is ignored, because the configuration has just been read.
+/// Waits for a signal that ends the process. SIGHUP is handled after the start.
 async fn interrupted(signals: &mut mpsc::Receiver<Signal>) -> Option<Signal> {
     loop {
         match signals.recv().await {

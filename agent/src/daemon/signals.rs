@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::runtime::Handle;
+use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::config::Config;
@@ -72,6 +73,21 @@ pub(super) fn shutdown_delay(
         let why = format!("{SHUTDOWN_DELAY} is {text:?}: set it to a duration, such as 5s");
         std::io::Error::new(std::io::ErrorKind::InvalidInput, why)
     })
+}
+
+/// Catches SIGHUP, SIGUSR1 and SIGUSR2, which would end the process by default. Returns the stream of SIGHUP.
+pub(super) fn catch_nonfatal(runtime: &Handle) -> std::io::Result<unix::Signal> {
+    let _entered = runtime.enter();
+    for kind in [SignalKind::user_defined1(), SignalKind::user_defined2()] {
+        let mut stream = signal(kind)?;
+        tokio::spawn(async move {
+            while stream.recv().await.is_some() {
+                // Consul prints its metrics on SIGUSR1.
+                tracing::warn!(target: "agent", "SIGUSR1 and SIGUSR2 have no effect: read metrics from /v1/agent/metrics");
+            }
+        });
+    }
+    signal(SignalKind::hangup())
 }
 
 /// Starts to listen for signals, and returns them in order. SIGTERM is returned after `shutdown_delay`, or as soon as

@@ -10,7 +10,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "agent",
         Differs,
-        "also has `-bootstrap-permit`; unsupported flags are refused or logged",
+        "also has `-bootstrap-permit`; unsupported flags are refused or logged; SIGUSR1 prints no metrics",
     ),
     ("catalog", Same, ""),
     (

@@ -104,3 +104,31 @@ fn a_stuck_agent_says_so_gives_up_to_the_watchdog_and_still_ends_on_sigterm() {
     socket.set_nonblocking(true).expect("a socket");
     assert_eq!(messages.next(), None, "a stuck agent is not kept alive");
 }
+
+#[test]
+fn sighup_during_the_start_reloads_and_user_signals_do_not_end_the_agent() {
+    let mut cluster = Cluster::new();
+    let pipe = cluster.path("pipe");
+    assert!(
+        Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .expect("mkfifo runs")
+            .success()
+    );
+    let a = &mut cluster["A"];
+    // The start waits until its PID file is read.
+    a.start(&[&format!("-pid-file={}", pipe.display())]);
+    tests::eventually("SIGHUP is caught", || {
+        let status = fs::read_to_string(format!("/proc/{}/status", a.pid())).expect("it runs");
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
+        let mask = u64::from_str_radix(mask.expect("a mask").trim(), 16).expect("a number");
+        (mask & 1 == 1).then_some(()).ok_or(status)
+    });
+    for signal in [Signal::HUP, Signal::USR1, Signal::USR2] {
+        a.signal(signal);
+    }
+    fs::read(&pipe).expect("the PID");
+    a.wait_for_line("SIGUSR1 and SIGUSR2 have no effect");
+    a.wait_for_line("Configuration reloaded");
+}
