@@ -20,6 +20,9 @@ use agent_env::Env;
 /// Environment variable with the ID of the cluster whose `raft/` folder is moved aside.
 const VARIABLE: &str = "AGENT_SET_ASIDE_CLUSTER";
 
+/// Prefix of an empty file that marks a token as used, also if nothing was moved or the moved directory is deleted.
+const USED_TOKEN: &str = "set-aside-";
+
 /// Follows the orders of the environment and of the configuration. `owner` is the ConsulCluster whose pod this is.
 pub(super) fn if_ordered(config: &Config, owner: Option<&str>) -> io::Result<()> {
     let keyrings = match owner {
@@ -87,7 +90,7 @@ fn of_cluster(
     move_all(data_dir, keyrings, &unix_ms.to_string()).map(Some)
 }
 
-/// Moves `raft/` aside, whatever it contains, unless a folder was moved for this token before. Returns the new path.
+/// Moves `raft/` aside, whatever it contains, unless this token was used before. Returns the new path.
 /// Nothing is ever deleted.
 ///
 /// # Errors
@@ -99,20 +102,21 @@ fn for_token(
     unix_ms: u64,
 ) -> io::Result<Option<PathBuf>> {
     let moved = format!("{RAFT_ASIDE}{token}-");
-    let entries = match fs::read_dir(data_dir) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    for entry in entries {
-        if entry?.file_name().to_string_lossy().starts_with(&moved) {
-            return Ok(None);
-        }
-    }
-    if !has_raft(data_dir) {
+    let marker = data_dir.join(format!("{USED_TOKEN}{token}"));
+    if marker.try_exists()? {
         return Ok(None);
     }
-    move_all(data_dir, keyrings, &format!("{token}-{unix_ms}")).map(Some)
+    let mut is_due = has_raft(data_dir);
+    // The marker is missing after a crash, or after a move by release 0.4.0.
+    for entry in fs::read_dir(data_dir)? {
+        is_due &= !entry?.file_name().to_string_lossy().starts_with(&moved);
+    }
+    let aside = is_due
+        .then(|| move_all(data_dir, keyrings, &format!("{token}-{unix_ms}")))
+        .transpose()?;
+    super::shortage::retry(|| fs::File::create(&marker))?;
+    fs::File::open(data_dir)?.sync_all()?;
+    Ok(aside)
 }
 
 #[cfg(test)]
@@ -124,14 +128,18 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let raft = dir.path().join("raft");
         assert_eq!(
-            for_token(dir.path(), &[], "one", 1).expect("nothing there"),
+            for_token(dir.path(), &[], "early", 1).expect("nothing there"),
             None
         );
-        assert_eq!(
-            for_token(&raft, &[], "one", 1).expect("no data dir yet"),
-            None
-        );
-        for (token, moves) in [("one", true), ("one", false), ("two", true), ("on", true)] {
+        fs::create_dir(dir.path().join("raft.aside-unmarked-1")).expect("made");
+        for (token, moves) in [
+            ("early", false),
+            ("unmarked", false),
+            ("one", true),
+            ("one", false),
+            ("two", true),
+            ("on", true),
+        ] {
             let _ = fs::create_dir(&raft);
             fs::write(raft.join("identity.json"), "not even JSON").expect("written");
             let aside = for_token(dir.path(), &[], token, 7).expect("a folder that can be moved");
@@ -139,6 +147,7 @@ mod tests {
             assert_eq!(raft.exists(), !moves, "{token}");
             if let Some(aside) = aside {
                 assert!(aside.join("identity.json").exists(), "moved, not deleted");
+                fs::remove_dir_all(aside).expect("deleted");
             }
         }
     }
