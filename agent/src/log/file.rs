@@ -19,6 +19,9 @@ const OLD_NAME: &str = "agent.log";
 /// Pause after a failed rotation, in milliseconds. The old file stays in use.
 const RETRY_MS: i64 = 60_000;
 
+/// Digits of the time in the name of an old file. Names with a date or a counter belong to somebody else.
+const TIME_DIGITS: usize = 19;
+
 /// The open log file.
 pub(super) struct LogFile {
     path: PathBuf,
@@ -140,10 +143,14 @@ impl LogFile {
 
     fn rotate(&mut self, now_ms: i64) -> io::Result<()> {
         self.next_rotation_ms = now_ms + RETRY_MS;
+        // Devices and pipes must not be renamed, nor /dev/stdout, which may lead to a file.
+        if !self.file.metadata()?.is_file() || self.path.parent() == Some(Path::new("/dev")) {
+            return Ok(());
+        }
         let (prefix, suffix) = self.old_names();
         // Two files can be full within a millisecond.
         self.last_name_ns = (i128::from(now_ms) * 1_000_000).max(self.last_name_ns + 1);
-        let old = format!("{prefix}{}{suffix}", self.last_name_ns);
+        let old = format!("{prefix}{:0TIME_DIGITS$}{suffix}", self.last_name_ns);
         match fs::rename(&self.path, self.path.with_file_name(old)) {
             // Another program has moved the file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -177,7 +184,9 @@ impl LogFile {
         let is_old = |name: &str| {
             let time = name.strip_prefix(prefix.as_str());
             let time = time.and_then(|rest| rest.strip_suffix(suffix.as_str()));
-            time.is_some_and(|time| !time.is_empty() && time.bytes().all(|b| b.is_ascii_digit()))
+            time.is_some_and(|time| {
+                time.len() == TIME_DIGITS && time.bytes().all(|b| b.is_ascii_digit())
+            })
         };
         let mut old = Vec::new();
         for entry in fs::read_dir(folder)? {
@@ -313,5 +322,30 @@ mod tests {
         assert_eq!(name(), NAME);
         fs::write(dir.path().join(OLD_NAME), "").unwrap();
         assert_eq!(name(), OLD_NAME);
+    }
+
+    #[test]
+    fn numbered_files_of_others_are_neither_deleted_nor_counted() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["a-1.log", "a-20250101.log"] {
+            fs::write(dir.path().join(name), "other").unwrap();
+        }
+        let mut log = LogFile::open(&dir.path().join("a.log"), rotation(1, 1), 0).unwrap();
+        for line in ["one", "two", "three"] {
+            log.write(line, 0).unwrap();
+        }
+        assert_eq!(contents(dir.path()), ["two", "other", "other", "three"]);
+    }
+
+    #[test]
+    fn device_is_not_rotated() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.log");
+        std::os::unix::fs::symlink("/dev/null", &path).unwrap();
+        let mut log = LogFile::open(&path, rotation(1, -1), 0).unwrap();
+        for line in ["one", "two"] {
+            log.write(line, 0).unwrap();
+        }
+        assert!(path.is_symlink());
     }
 }
