@@ -6,6 +6,7 @@
 use std::fs;
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
@@ -14,7 +15,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use super::file::LogFile;
+use super::file::{LogFile, is_moved};
 use crate::config::AuditSink;
 use crate::metrics::{Counter, Metrics};
 use agent_env::Clock;
@@ -187,8 +188,10 @@ impl Writer {
         let now_ms = self.clock.unix_ms();
         if now_ms.abs_diff(self.checked_ms) >= CHECK_INTERVAL_MS {
             self.checked_ms = now_ms;
-            self.output
-                .take_if(|output| matches!(output, Output::File(file) if file.is_moved()));
+            self.output.take_if(|output| match output {
+                Output::File(file) => file.is_moved(),
+                Output::Stream(stream) => is_moved(&self.sink.path, stream),
+            });
         }
         let output = match &mut self.output {
             Some(output) => output,
@@ -228,6 +231,8 @@ fn open(sink: &AuditSink, now_ms: u64) -> io::Result<Output> {
     // A link is not rotated either: /dev/stderr may lead to a file.
     if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
         return fs::File::options()
+            .create(true)
+            .mode(sink.mode)
             .append(true)
             .open(path)
             .map(Output::Stream);

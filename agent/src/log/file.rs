@@ -125,8 +125,7 @@ impl LogFile {
 
     /// Whether the path no longer leads to the open file.
     pub(super) fn is_moved(&self) -> bool {
-        let id = |found: io::Result<fs::Metadata>| found.ok().map(|file| (file.dev(), file.ino()));
-        id(fs::metadata(&self.path)) != id(self.file.metadata())
+        is_moved(&self.path, &self.file)
     }
 
     fn is_due(&self, now_ms: i64) -> bool {
@@ -201,6 +200,12 @@ impl LogFile {
         old.iter()
             .try_for_each(|name| fs::remove_file(folder.join(name)))
     }
+}
+
+/// Whether `path` no longer leads to `file`.
+pub(super) fn is_moved(path: &Path, file: &File) -> bool {
+    let id = |found: io::Result<fs::Metadata>| found.ok().map(|file| (file.dev(), file.ino()));
+    id(fs::metadata(path)) != id(file.metadata())
 }
 
 /// Opens or creates a file. Returns it with its size, and the time when it was created.

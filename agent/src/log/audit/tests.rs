@@ -132,3 +132,16 @@ async fn stalled_file_blocks_nobody_and_every_record_is_written_or_counted() {
     assert_eq!(payload(&lines.next().unwrap().unwrap())["count"], lost);
     assert_eq!(lines.count() as u64, RECORDS - lost);
 }
+
+#[tokio::test]
+async fn moved_target_of_a_link_is_created_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let [link, target, moved] = ["link", "target", "moved"].map(|name| dir.path().join(name));
+    std::os::unix::fs::symlink(&target, &link).unwrap();
+    let (log, _) = start(&link, 0);
+    log.flush(LIMIT).await;
+    fs::rename(&target, moved).unwrap();
+    log.record(0, &json!(1));
+    log.flush(LIMIT).await;
+    assert_eq!(payloads(&target), [1]);
+}
