@@ -14,6 +14,9 @@ const HIDDEN: &str = "<hidden>";
 /// The route whose address may be the arguments of a cloud provider, by mistake.
 const JOIN: &str = "/v1/agent/join/";
 
+/// Routes of Consul's legacy ACLs, to which old clients append a token's secret.
+const LEGACY_ACL: [&str; 3] = ["/v1/acl/clone/", "/v1/acl/destroy/", "/v1/acl/info/"];
+
 /// Longest path and longest other text, in characters.
 const PATH_CHARS_MAX: usize = 1024;
 const TEXT_CHARS_MAX: usize = 256;
@@ -22,21 +25,25 @@ const TEXT_CHARS_MAX: usize = 256;
 const TOKEN_BYTES_MIN: usize = 8;
 
 /// Parameters whose values say what was done.
-const SHOWN_PARAMS: [&str; 33] = [
+const SHOWN_PARAMS: [&str; 41] = [
     "address",
     "authmethod",
     "cached",
     "cas",
     "consistent",
+    "count",
     "datacenter",
     "dc",
+    "deleted",
     "destination",
     "enable",
     "expanded",
     "format",
     "id",
     "index",
+    "index-above",
     "keys",
+    "linger",
     "local-only",
     "loglevel",
     "name",
@@ -48,12 +55,16 @@ const SHOWN_PARAMS: [&str; 33] = [
     "pretty",
     "prune",
     "raw",
+    "read-at",
     "recurse",
+    "replace-existing-checks",
     "role",
     "separator",
     "service",
     "source",
     "stale",
+    "time",
+    "to",
     "wait",
     "wan",
 ];
@@ -128,6 +139,12 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
 
 /// The path for the agent's log: as it was sent, but without tokens and the arguments of a cloud provider.
 pub(in crate::http::server) fn path_for_log(raw_path: &str) -> String {
+    if let Some(route) = LEGACY_ACL
+        .into_iter()
+        .find(|route| raw_path.contains(*route))
+    {
+        return format!("{route}{HIDDEN}");
+    }
     match endpoint(raw_path, "") {
         Some(Endpoint { safe, .. }) if safe.strip_prefix(JOIN) == Some(HIDDEN) => safe,
         _ => without_misplaced_tokens(raw_path),
@@ -285,5 +302,18 @@ mod tests {
             assert_eq!(path_for_log(path), "/v1/agent/join/<hidden>");
         }
         assert_eq!(path_for_log("/v1/kv/a%3Db"), "/v1/kv/a%3Db");
+    }
+
+    #[test]
+    fn log_has_no_legacy_token() {
+        assert_eq!(path_for_log("/v1/acl/info/S"), "/v1/acl/info/<hidden>");
+    }
+
+    #[test]
+    fn raise_of_indexes_differs_from_a_restore() {
+        assert_eq!(
+            params(&Params::parse("index-above=5"), "")["index-above"],
+            "5"
+        );
     }
 }
