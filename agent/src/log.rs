@@ -1,7 +1,7 @@
 //! The agent's log: Consul's line format, levels that change at run time, and the output of `monitor`.
 //!
-//! Every event names its module as the tracing target: `tracing::info!(target: "raft", ...)`. The modules are agent,
-//! connect, consul, raft, serf, http, dns and rpc. Events of libraries are filtered, see `log/line.rs`.
+//! Every event names its module as the tracing target: `tracing::info!(target: "raft", ...)`. `log/line.rs` lists
+//! the modules, and filters all other events as those of libraries.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;

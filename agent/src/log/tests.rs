@@ -64,6 +64,9 @@ fn json_lines_have_consuls_keys() {
 fn events_of_libraries_are_filtered() {
     for (target, level, wanted) in [
         ("raft", Level::WARN, ("raft", Level::WARN)),
+        ("acl", Level::INFO, ("acl", Level::INFO)),
+        ("envoy", Level::DEBUG, ("envoy", Level::DEBUG)),
+        ("grpc", Level::DEBUG, ("grpc", Level::DEBUG)),
         (
             "agent::gossip::driver",
             Level::DEBUG,
