@@ -97,6 +97,8 @@ pub struct Metrics {
     clock: Arc<dyn Clock>,
     settings: Settings,
     metrics: Mutex<BTreeMap<Key, Arc<Metric>>>,
+    /// The names in the last call of [`Metrics::replace_gauges`].
+    polled: Mutex<Vec<&'static str>>,
     /// The window in which the agent started.
     first_window: u64,
 }
@@ -249,6 +251,7 @@ impl Metrics {
             clock,
             settings,
             metrics: Mutex::default(),
+            polled: Mutex::default(),
         }
     }
 
@@ -288,6 +291,20 @@ impl Metrics {
         let mut state = metric.state();
         state.gauge = value;
         metric.keep_for_push(&mut state, value);
+    }
+
+    /// Sets the gauges that are polled together, and removes those that only the previous call had, such as a former
+    /// leader's.
+    pub fn replace_gauges(&self, gauges: impl IntoIterator<Item = (&'static str, f64)>) {
+        let mut polled = self.polled.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = std::mem::take(&mut *polled);
+        for (name, value) in gauges {
+            self.gauge(name, &[], value);
+            polled.push(name);
+        }
+        for name in previous.into_iter().filter(|name| !polled.contains(name)) {
+            self.metrics().remove(&Key::new(Kind::Gauge, name, &[]));
+        }
     }
 
     /// Adds a value to a sample; durations are in milliseconds.

@@ -84,9 +84,7 @@ impl Metrics {
             for number in (0..PUSHES_PER_GAUGES).cycle() {
                 sleep(INTERVAL).await;
                 if number == 0 {
-                    for (name, value) in gauges() {
-                        self.gauge(name, &[], value);
-                    }
+                    self.replace_gauges(gauges());
                 }
                 let changes = self.take_unsent();
                 for (sink, queue, dropped) in &queues {

@@ -185,3 +185,14 @@ fn nothing_is_kept_for_a_push_without_a_sink() {
     metrics.sample("a", &[], 1.0);
     assert_eq!(metrics.take_unsent(), []);
 }
+
+#[test]
+fn former_leader_reports_no_gauge_of_a_leader() {
+    let (_, metrics) = metrics(Settings::default());
+    metrics.gauge("streams", &[], 1.0);
+    metrics.replace_gauges([("autopilot.healthy", 1.0), ("server.isLeader", 1.0)]);
+    metrics.replace_gauges([("server.isLeader", 0.0)]);
+    let gauges = metrics.summary().gauges;
+    let names: Vec<&str> = gauges.iter().map(|gauge| gauge.name.as_str()).collect();
+    assert_eq!(names, ["consul.server.isLeader", "consul.streams"]);
+}

@@ -218,9 +218,8 @@ pub(crate) async fn reload<A: Api>(server: &Server<A>) -> Result<Response, Error
 
 /// `GET /v1/agent/metrics`: the metrics of the last complete interval, as JSON or for Prometheus.
 pub(crate) fn metrics<A: Api>(server: &Server<A>, request: &Request) -> Response {
-    for (name, value) in server.api().gauges().into_iter().chain(host::process()) {
-        server.metrics().gauge(name, &[], value);
-    }
+    let gauges = server.api().gauges().into_iter().chain(host::process());
+    server.metrics().replace_gauges(gauges);
     if request.params.get("format") != Some("prometheus") {
         return server.json(&request.params, &server.metrics().summary());
     }
@@ -248,9 +247,7 @@ pub(crate) fn metrics_stream<A: Api>(server: &Server<A>) -> Response {
         if !first {
             tokio::time::sleep(metrics.until_next_window()).await;
         }
-        for (name, value) in gauges().into_iter().chain(host::process()) {
-            metrics.gauge(name, &[], value);
-        }
+        metrics.replace_gauges(gauges().into_iter().chain(host::process()));
         let mut line = serde_json::to_vec(&metrics.summary()).ok()?;
         line.push(b'\n');
         Some((Bytes::from(line), (metrics, gauges, false)))
