@@ -163,3 +163,19 @@ fn the_new_snapshot_is_not_deleted_under_another_name() {
     );
     assert!(Path::new(&new).exists());
 }
+
+#[test]
+fn s3_settings_without_a_bucket_are_reported() {
+    let cluster = server();
+    for (flag, line) in [
+        ("-aws-s3-region=x", "no effect without -aws-s3-bucket"),
+        ("-aws-s3-bucket=", "-aws-s3-bucket is empty"),
+    ] {
+        let mut command = Command::new(binary("agent"));
+        command.args(["snapshot", "agent", "-interval=0", flag]);
+        command.arg(format!("-http-addr={}", cluster["A"].http().address));
+        let output = command.current_dir(cluster.folder()).env_clear().output();
+        let said = String::from_utf8(output.expect("it runs").stderr).expect("text");
+        assert!(said.contains(line), "{said}");
+    }
+}

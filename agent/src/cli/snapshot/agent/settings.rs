@@ -198,6 +198,23 @@ impl Settings {
                 "Give -local-path or -aws-s3-bucket, not both".into(),
             ));
         }
+        let for_s3 = [
+            &settings.s3.aws_s3_endpoint,
+            &settings.s3.aws_s3_region,
+            &settings.aws_access_key_id,
+        ];
+        match settings.aws_s3_bucket.as_deref() {
+            // The key prefix would take the place of the bucket in URLs.
+            Some("") => {
+                return Err(Failure::Usage(
+                    "-aws-s3-bucket is empty: name a bucket".into(),
+                ));
+            }
+            None if for_s3.iter().any(|value| value.is_some()) => {
+                io.warn("The S3 settings have no effect without -aws-s3-bucket: saving to a local directory");
+            }
+            _ => {}
+        }
         let forced = settings
             .aws_s3_force_path_style
             .filter(|is_forced| *is_forced);
