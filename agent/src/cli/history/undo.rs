@@ -109,7 +109,10 @@ pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> Comma
         return finish(io, format!("Nothing to undo.{hint}"));
     }
     let read_at = flags.unchanged_since.unwrap_or(plan.read_at);
-    let again = format!("-yes -index={} -unchanged-since={read_at}", plan.index);
+    let mut again = format!("-yes -index={} -unchanged-since={read_at}", plan.index);
+    if flags.time.is_some() {
+        again.push_str(" instead of -time");
+    }
     if !flags::on(flags.yes) && !difference::confirm(&again, io)? {
         return Ok(difference::UNCONFIRMED);
     }
