@@ -53,6 +53,26 @@ fn steps(primary: &[Arc<ConfigEntry>], own: &[Arc<ConfigEntry>]) -> Vec<ConfigEn
     deletions.chain(updates).collect()
 }
 
+/// Drops the deletions that `read` does not confirm. An entry that is missing from a filtered list may only be hidden.
+async fn confirm_deletions<F: Future<Output = Result<Answer, Error>>>(
+    steps: Vec<ConfigEntryCommand>,
+    mut read: impl FnMut(Query) -> F,
+) -> Result<Vec<ConfigEntryCommand>, Error> {
+    let mut confirmed = Vec::new();
+    for step in steps {
+        if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
+            let (kind, name) = (kind.clone(), name.clone());
+            match read(Query::Entry { kind, name }).await {
+                Ok(Answer::Entries(found)) if found.is_empty() => {}
+                Ok(_) | Err(Error::Denied(_)) => continue,
+                Err(error) => return Err(error),
+            }
+        }
+        confirmed.push(step);
+    }
+    Ok(confirmed)
+}
+
 /// Applies replicated rows in their order. One that is refused does not keep out those behind it: the first refusal is
 /// returned when all have been tried.
 async fn apply_all<F: Future<Output = Result<Outcome, Error>>>(
@@ -239,7 +259,20 @@ async fn copy_entries(
     let Answer::Entries(own) = server.shared.load().query(&query()) else {
         return Err(Error::Unknown);
     };
-    let steps = steps(&wanted, &own).into_iter().map(|step| {
+    let mut steps = steps(&wanted, &own);
+    if reply.filtered {
+        tracing::warn!(
+            target: "consul",
+            "the primary datacenter hides config entries or intentions from acl.tokens.replication, so they are not replicated: \
+             give that token operator = \"write\" and service_prefix \"\" {{ policy = \"read\" intentions = \"read\" }}"
+        );
+        let read = |query: Query| async move {
+            let found = primary.read(query, ReadOptions::default()).await;
+            found.map(|reply| reply.answer)
+        };
+        steps = confirm_deletions(steps, read).await?;
+    }
+    let steps = steps.into_iter().map(|step| {
         if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
             tracing::info!(target: "consul", "removing a config entry that the primary datacenter does not have: kind={kind} name={name}");
         }
@@ -325,6 +358,22 @@ mod tests {
         });
         assert_eq!(result.await, Err(Error::NoLeader));
         assert_eq!(tried, 1);
+    }
+
+    #[tokio::test]
+    async fn an_entry_that_acls_hide_is_not_deleted() {
+        let own = ["gone", "hidden", "back"].map(|name| entry("k", name, "1"));
+        let visible = [entry("k", "new", "1")];
+        let confirmed = confirm_deletions(steps(&visible, &own), |query| {
+            ready(match query {
+                Query::Entry { name, .. } if name == "gone" => Ok(Answer::Entries(Vec::new())),
+                Query::Entry { name, .. } if name == "back" => {
+                    Ok(Answer::Entries(own[2..].to_vec()))
+                }
+                _ => Err(Error::Denied("Permission denied".into())),
+            })
+        });
+        assert_eq!(confirmed.await, Ok(steps(&visible, &own[..1])));
     }
 
     #[test]
