@@ -126,6 +126,7 @@ api_of_node! {
     fn set_token(&self, of: TokenUse, secret: &str) -> Result<(), NodeError>;
     fn secret(&self) -> String;
     fn initial_token(&self) -> Option<AclToken>;
+    fn announced_primary(&self) -> Option<String>;
     fn wan_members(&self) -> Vec<Arc<Member>>;
     fn members(&self) -> Vec<Arc<Member>>;
     fn linger_after_leave(&self) -> ();

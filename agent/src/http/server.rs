@@ -168,9 +168,15 @@ impl<A: Api> Server<A> {
         }
     }
 
+    /// The primary datacenter. The servers' setting takes precedence, because clients often have none.
+    pub(super) fn primary_datacenter(&self) -> String {
+        let configured = || self.context.settings.primary_datacenter.clone();
+        self.api.announced_primary().unwrap_or_else(configured)
+    }
+
     /// Whether requests go to the primary datacenter.
     pub(super) fn is_of_primary(&self) -> bool {
-        self.datacenter() == self.context.settings.primary_datacenter
+        self.datacenter() == self.primary_datacenter()
     }
 
     /// This API with the permissions of a token.
@@ -360,9 +366,11 @@ impl<A: Api> Server<A> {
         // The path after the pattern. The whole path is not needed any more.
         let mut rest = std::mem::take(&mut request.path);
         rest.drain(..rest_start);
-        datacenter::apply_alias(self.settings(), endpoint.route, method, &mut request.params);
+        datacenter::apply_alias(endpoint.route, &mut request.params);
         let requested = request.params.non_empty("dc");
-        let to = destination(self.settings(), endpoint.route, method, requested);
+        let to = destination(self.settings(), endpoint.route, method, requested, || {
+            self.primary_datacenter()
+        });
         let finish = move |answer: Result<Response, Error>| {
             self.context.timers[at][by_method].record(started.elapsed());
             let mut response = answer.unwrap_or_else(|error| {

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::datacenters::replication::{Replicated, replicate_from_primary};
-use super::datacenters::wan::{WAN_JOIN_PORT, Wan, flood_join};
+use super::datacenters::wan::{PRIMARY_DATACENTER, WAN_JOIN_PORT, Wan, flood_join};
 use super::events::user_events::follow_user_events;
 use super::health::alarms::watch_alarms;
 use super::health::disk_full::watch_disk;
@@ -615,6 +615,9 @@ fn tags(config: &Config, node_id: Uuid) -> Tags {
     put("raft_vsn", "3".to_owned());
     for feature in Feature::all() {
         put(feature.tag(), "1".to_owned());
+    }
+    if config.is_secondary() {
+        put(PRIMARY_DATACENTER, config.primary_datacenter.clone());
     }
     if let Some(wan) = config.wan_bind() {
         put(WAN_JOIN_PORT, wan.port().to_string());

@@ -18,19 +18,28 @@ pub(crate) enum Destination {
 
 /// Turns `?datacenter=` into `?dc=`, over which it takes precedence as in Consul. Routes about this agent or
 /// about all datacenters ignore it.
-pub(super) fn apply_alias(settings: &Settings, route: Route, method: &str, params: &mut Params) {
+pub(super) fn apply_alias(route: Route, params: &mut Params) {
     if let Some(name) = params.non_empty("datacenter").map(str::to_ascii_lowercase)
         && !matches!(
             route,
             Route::Connect(Connect::Authorize) | Route::Operator(Operator::Keyring)
         )
-        && !matches!(
-            destination(settings, route, method, Some(&name)),
-            Some(Destination::Local(_))
-        )
+        && !is_about_agent(route)
     {
         params.put_first("dc", &name);
     }
+}
+
+fn is_about_agent(route: Route) -> bool {
+    matches!(
+        route,
+        Route::Agent(_)
+            | Route::Local(_)
+            | Route::Tokens(_)
+            | Route::Event(Event::List)
+            | Route::Catalog(Catalog::Datacenters)
+            | Route::Coordinate(Coordinate::Datacenters)
+    )
 }
 
 /// Where a request is handled; `None` for this datacenter. Pure.
@@ -41,25 +50,19 @@ pub(crate) fn destination(
     route: Route,
     method: &str,
     requested: Option<&str>,
+    primary: impl FnOnce() -> String,
 ) -> Option<Destination> {
     let requested = requested.unwrap_or(&settings.datacenter);
     let is_read = matches!(method, "GET" | "HEAD");
     match route {
-        Route::Agent(_)
-        | Route::Local(_)
-        | Route::Tokens(_)
-        | Route::Event(Event::List)
-        | Route::Catalog(Catalog::Datacenters)
-        | Route::Coordinate(Coordinate::Datacenters)
-            if requested != settings.datacenter =>
-        {
+        _ if is_about_agent(route) && requested != settings.datacenter => {
             Some(Destination::Local(requested.to_owned()))
         }
         // Config entries, and intentions, which are part of them, are always written in the primary datacenter. The
         // others replicate them from there.
         Route::Config(_) | Route::Connect(Connect::Intentions | Connect::Intention) if !is_read => {
-            let primary = &settings.primary_datacenter;
-            (*primary != settings.datacenter).then(|| Destination::Remote(primary.clone()))
+            let primary = primary();
+            (primary != settings.datacenter).then_some(Destination::Remote(primary))
         }
         _ => (requested != settings.datacenter).then(|| Destination::Remote(requested.to_owned())),
     }
@@ -106,17 +109,13 @@ mod tests {
             (Route::Operator(Operator::Keyring), None),
         ] {
             let mut params = Params::parse("datacenter=DC2");
-            apply_alias(&settings(), route, "POST", &mut params);
+            apply_alias(route, &mut params);
             assert_eq!(params.get("dc"), wanted, "{route:?}");
         }
     }
 
     fn to(route: Route, method: &str, asked: Option<&str>) -> Option<Destination> {
-        let settings = Settings {
-            primary_datacenter: "dc7".into(),
-            ..settings()
-        };
-        destination(&settings, route, method, asked)
+        destination(&settings(), route, method, asked, || "dc7".to_owned())
     }
 
     #[test]
@@ -177,7 +176,7 @@ mod tests {
     fn a_primary_writes_its_entries_itself_even_if_asked_to_write_them_elsewhere() {
         let to = |asked| {
             let route = Route::Config(Config::Apply);
-            destination(&settings(), route, "PUT", asked)
+            destination(&settings(), route, "PUT", asked, || "dc1".to_owned())
         };
         assert_eq!(to(None), None);
         assert_eq!(to(Some("dc2")), None);

@@ -73,6 +73,10 @@ impl Api for Arc<FakeNode> {
         Ok(found.collect())
     }
 
+    fn announced_primary(&self) -> Option<String> {
+        None
+    }
+
     fn wan_members(&self) -> Vec<Arc<Member>> {
         vec![member("a.dc1", 8302, Status::Alive)]
     }

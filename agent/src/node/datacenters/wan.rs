@@ -30,6 +30,9 @@ pub(in crate::node) use routing_table::{RoutingTable, WAN_JOIN_PORT, wan_name};
 /// Interval of attempts to join servers to the WAN pool when no member has changed. Consul's value.
 const FLOOD_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Tag of the servers of a secondary datacenter: the name of the primary one.
+pub(in crate::node) const PRIMARY_DATACENTER: &str = "primary_dc";
+
 /// Consul's error messages for agents outside of the WAN pool.
 const NOT_A_SERVER: &str = "Must be a server to join WAN cluster";
 const WAN_DISABLED: &str = "WAN Federation is disabled";
@@ -122,6 +125,16 @@ impl Node {
     pub fn wan_members(&self) -> Vec<Arc<Member>> {
         self.wan()
             .map_or_else(|_| Vec::new(), |wan| wan.gossip.members())
+    }
+
+    /// On a client of a secondary datacenter: the primary one, as its servers announce it.
+    pub fn announced_primary(&self) -> Option<String> {
+        if self.is_server() {
+            return None;
+        }
+        let servers = self.servers();
+        let mut alive = servers.iter().filter(|one| one.status == Status::Alive);
+        alive.find_map(|one| one.tags.get(PRIMARY_DATACENTER).map(str::to_owned))
     }
 
     /// Joins the WAN pool through a server at `address`, and returns the number of servers contacted.

@@ -2,6 +2,8 @@
 
 use super::*;
 
+const SECONDARY: &str = r#", "datacenter": "dc2", "primary_datacenter": "dc1""#;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn force_leave_also_removes_a_server_from_the_wan_pool() {
     let fixture = Fixture::new();
@@ -36,4 +38,14 @@ async fn the_keyring_includes_the_wan_pool_at_a_server_without_one() {
         .unwrap();
     assert!(pools.iter().any(|pool| pool.wan));
     tokio::join!(a.shutdown(), b.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_learns_the_primary_datacenter_from_its_servers() {
+    let fixture = Fixture::new();
+    let server = fixture.start(1, SECONDARY).await;
+    let client = fixture.start(9, r#", "datacenter": "dc2""#).await;
+    client.join(&fixture.address(1)).await.unwrap();
+    assert_eq!(client.announced_primary().as_deref(), Some("dc1"));
+    tokio::join!(server.shutdown(), client.shutdown());
 }

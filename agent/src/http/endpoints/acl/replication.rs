@@ -94,7 +94,7 @@ pub(super) async fn primary<A: Api>(server: &Server<A>) -> Result<Option<Server<
         return Ok(None);
     }
     let replicates = server.api().acl_replication_status().await?.enabled;
-    Ok(replicates.then(|| server.for_datacenter(&server.settings().primary_datacenter)))
+    Ok(replicates.then(|| server.for_datacenter(&server.primary_datacenter())))
 }
 
 /// The API of the primary datacenter, if the request's datacenter has no tokens and resolves them there.
@@ -104,7 +104,7 @@ pub(super) async fn token_source<A: Api>(server: &Server<A>) -> Option<Server<A>
     }
     // Without a leader, stale reads still get what this datacenter has.
     let status = server.api().acl_replication_status().await.ok()?;
-    let primary = &server.settings().primary_datacenter;
+    let primary = &server.primary_datacenter();
     (status.is_without_tokens()).then(|| server.for_datacenter(primary))
 }
 
