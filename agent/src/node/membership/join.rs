@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::watch;
 
-use super::join_again::{join_again, join_wan_again};
+use super::join_again::{join_again, join_outsiders, join_wan_again};
 use crate::config::Bootstrap;
 use crate::discovery;
 use crate::node::Node;
@@ -163,6 +163,11 @@ impl Node {
         };
         log_rejoined(wan.gossip.rejoin().await);
         let config = &self.inner.config.wan;
+        // The primary may have been rebuilt. These rounds check that before they join, but count no attempts.
+        if config.retry_max == 0 && self.remembers_primary().await {
+            join_outsiders(&self, Pool::Wan, &config.retry_join).await;
+            return join_wan_again(&self).await;
+        }
         let joined = self.first_join_round(Pool::Wan, &config.retry_join).await;
         let retry = Retry {
             addresses: &config.retry_join,

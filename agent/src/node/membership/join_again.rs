@@ -87,7 +87,7 @@ async fn run_round(node: &Node, pool: Pool, entries: &[String], round: Round) {
 }
 
 /// Joins the nodes at `entries` that are not living members.
-async fn join_outsiders(node: &Node, pool: Pool, entries: &[String]) {
+pub(super) async fn join_outsiders(node: &Node, pool: Pool, entries: &[String]) {
     let Some((gossip, port)) = node.pool(pool) else {
         return;
     };

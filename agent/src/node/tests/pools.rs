@@ -49,3 +49,35 @@ async fn a_client_learns_the_primary_datacenter_from_its_servers() {
     assert_eq!(client.announced_primary().as_deref(), Some("dc1"));
     tokio::join!(server.shutdown(), client.shutdown());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_secondary_does_not_join_a_rebuilt_primary() {
+    let fixture = Fixture::new();
+    let joins = |n| {
+        format!(
+            r#"{SECONDARY}, "retry_join_wan": ["{}"]"#,
+            fixture.address(n)
+        )
+    };
+    let former = fixture.start(1, r#", "bootstrap": true"#).await;
+    let secondary = fixture.start(2, &joins(1)).await;
+    until("the primary's cluster is known", async || {
+        let members = secondary.wan_members();
+        members
+            .iter()
+            .any(|one| agent_gossip::affiliation::cluster_of(&one.tags).is_some())
+    })
+    .await;
+    tokio::join!(former.shutdown(), secondary.shutdown());
+    drop(secondary);
+
+    let rebuilt = fixture.start(3, r#", "bootstrap": true"#).await;
+    let secondary = fixture.start(2, &joins(3)).await;
+    until("the new primary is reported", async || {
+        assert_eq!(rebuilt.wan_members().len(), 1);
+        let unreachable = secondary.unreachable_datacenters();
+        unreachable.iter().any(|one| one.replacement.is_some())
+    })
+    .await;
+    tokio::join!(rebuilt.shutdown(), secondary.shutdown());
+}

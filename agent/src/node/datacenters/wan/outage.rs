@@ -37,6 +37,18 @@ impl Node {
         found
     }
 
+    /// Whether this server of a secondary datacenter has met a server of the primary, also before a restart.
+    pub(in crate::node) async fn remembers_primary(&self) -> bool {
+        let config = self.config();
+        let Some(wan) = self.inner.wan.as_ref().filter(|_| config.is_secondary()) else {
+            return false;
+        };
+        let known = wan.gossip.known_servers().await;
+        known
+            .iter()
+            .any(|one| one.datacenter == config.primary_datacenter)
+    }
+
     /// Removes the servers of a new primary without the data of the former from `found`. Replication would delete the
     /// ACLs and config entries of this datacenter, and a restore is probably still to come.
     pub(in crate::node) async fn hold_back_new_primary(
