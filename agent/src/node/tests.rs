@@ -482,6 +482,16 @@ async fn other_datacenters_can_send_only_client_requests() {
     ] {
         assert_eq!(ask("dc1", true, request).await, refused);
     }
+    let update = crate::ca::Update {
+        provider: "consul".to_owned(),
+        config: "{}".to_owned(),
+        without_cross_signing: false,
+        cas: None,
+    };
+    assert_ne!(
+        ask("dc1", true, Request::SetCa(Box::new(update))).await,
+        refused
+    );
     // A forwarded request that reaches the wrong datacenter is not forwarded again.
     assert_eq!(
         ask("dc2", true, Request::Peers).await,

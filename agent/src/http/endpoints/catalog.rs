@@ -287,7 +287,11 @@ pub(crate) async fn deregister<A: Api>(
 }
 
 /// The API of the datacenter that a body names. `?dc=` takes precedence.
-fn named_in_body<A: Api>(server: &Server<A>, params: &Params, datacenter: &str) -> Server<A> {
+pub(super) fn named_in_body<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    datacenter: &str,
+) -> Server<A> {
     match (params.non_empty("dc"), datacenter) {
         (Some(_), _) | (None, "") => server.for_datacenter(server.datacenter()),
         (None, datacenter) => server.for_datacenter(datacenter),

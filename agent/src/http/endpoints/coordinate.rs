@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{named, unexpected};
+use super::catalog::{named, named_in_body, unexpected};
 use crate::http::blocking::{check_scope, read};
 use crate::http::error::Error;
 use crate::http::json;
@@ -104,6 +104,7 @@ fn views<'a>(params: &Params, rows: &'a [std::sync::Arc<NodeCoordinate>]) -> Vec
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Update {
+    datacenter: String,
     node: String,
     segment: String,
     coord: Option<CoordBody>,
@@ -125,8 +126,9 @@ pub(crate) async fn update<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let (body, unknown) = json::decode_with_unknown(&body, &["datacenter", "token"])?;
+    let (body, unknown) = json::decode_with_unknown(&body, &["token"])?;
     let Update {
+        datacenter,
         node,
         segment: _,
         coord,
@@ -145,6 +147,7 @@ pub(crate) async fn update<A: Api>(
     if !place.is_valid() {
         return Err(Error::internal("invalid coordinate"));
     }
-    server.api().update_coordinate(&node, place).await?;
+    let target = named_in_body(server, &request.params, &datacenter);
+    target.api().update_coordinate(&node, place).await?;
     Ok(server.with_warning("/v1/coordinate/update", unknown, empty(StatusCode::OK)))
 }

@@ -120,6 +120,18 @@ async fn every_family_is_forwarded_to_the_requested_datacenter() {
 }
 
 #[tokio::test]
+async fn a_coordinate_is_written_in_the_datacenter_of_its_body() {
+    let (bench, _) = TestServer::with_others(settings());
+    bench
+        .put("/v1/catalog/register", web("10.0.0.1", "dc2"))
+        .await
+        .is(200, "true");
+    let body = r#"{"Datacenter":"dc2","Node":"n","Coord":{"Vec":[0,0,0,0,0,0,0,0]}}"#;
+    bench.put("/v1/coordinate/update", body).await.is(200, "");
+    assert_eq!(bench.get("/v1/coordinate/node/n?dc=dc2").await.status, 200);
+}
+
+#[tokio::test]
 async fn the_dc_parameter_takes_precedence_over_the_body() {
     let (bench, _) = TestServer::with_others(settings());
     let count =

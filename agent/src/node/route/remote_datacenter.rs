@@ -264,6 +264,7 @@ impl Node {
             | Request::Health
             | Request::UpdateCoordinate(..)
             | Request::SignIntermediate(_)
+            | Request::SetCa(_)
             | Request::Login(_)
             | Request::Oidc(_)
             | Request::Logout
@@ -271,9 +272,7 @@ impl Node {
             | Request::StateUsage { .. }
             | Request::ReplicationStatus) => node.call_leader(request).await,
             // From a client that cannot reach its leader.
-            request @ (Request::SignLeaf(_) | Request::SetCa(_))
-                if datacenter == own && !forwarded =>
-            {
+            request @ Request::SignLeaf(_) if datacenter == own && !forwarded => {
                 node.call_leader(request).await
             }
             // Requests with which servers form a cluster or replicate the log stay within a datacenter.
