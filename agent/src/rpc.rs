@@ -19,7 +19,7 @@ use uuid::Uuid;
 pub use cluster::{
     ClusterHealth, Datacenter, PeerRef, PoolKeys, RaftServer, ServerHealth, ServerStatus,
 };
-pub use error::Error;
+pub use error::{Denial, Error};
 pub use proxies::{ProxyList, ProxyRejection, ProxyState, ProxyStatus};
 pub use read::{Consistency, ReadOptions, Reply};
 pub use state_check::{

@@ -68,7 +68,7 @@ impl From<node::Error> for Error {
             },
             node::Error::Denied(why) => Self {
                 status: StatusCode::FORBIDDEN,
-                text: why.into(),
+                text: String::from(why).into(),
             },
             // Consul answers 500 for all of these, and clients tell them apart by their text.
             _ => Self::internal(error.to_string()),

@@ -204,7 +204,7 @@ impl Blocking {
         };
         let reply = node.find(query, &options, None).await?.reply(query).await;
         if reply.filtered && self.is_shared {
-            return Err(Error::Denied("a token has lost a permission".to_owned()));
+            return Err(Error::Denied("a token has lost a permission".into()));
         }
         if reply.index == min_index {
             sleep(UNCHANGED_PAUSE).await;

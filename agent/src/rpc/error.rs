@@ -1,14 +1,23 @@
 //! Errors of requests between agents.
+//!
+//! For some causes the wire has only text, because agents of 0.4.0 know no variant for them. That text is parsed here,
+//! once, so the constants of this file are part of the protocol.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use agent_env::{Shortage, ShortageError};
 
-/// How the reason of a write that the quota refuses begins. Agents of 0.4.0 know no variant for it.
 const QUOTA_EXCEEDED: &str = "state quota exceeded: ";
+const ACL_DISABLED: &str =
+    "ACLs are disabled on this server, but enabled on the agent that asked it to resolve a token";
+const PERMISSION_DENIED: &str = "Permission denied";
+const UNKNOWN_TOKEN: &str = "ACL not found";
+const UNKNOWN_AUTH_METHOD: &str = "ACL not found: auth method ";
+const BEARER_REJECTED: &str = " rejected the bearer token: ";
 
 /// Why a request to the cluster failed. Append only: the variant's number is its wire form.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Error {
     /// There was no leader for as long as the request could wait. A write was not proposed.
     #[error("No cluster leader")]
@@ -48,7 +57,7 @@ pub enum Error {
     Unreachable,
     /// The token lacks the permission, or does not exist. Nothing was done.
     #[error("{0}")]
-    Denied(String),
+    Denied(Denial),
     /// This server's request rate is exceeded (`limits.request_limits`). Nothing was done; another server may accept the
     /// request.
     #[error("rate limit exceeded, try again later or against a different server")]
@@ -61,52 +70,115 @@ pub enum Error {
     /// This agent's own rate of requests to servers is exceeded (`limits.rpc_rate`). Nothing was done.
     #[error("RPC rate limit exceeded")]
     CallRateExceeded,
+    // The variants below are sent as `Refused`. Add variants with their own wire form above them.
+    /// The quota of the state has refused the write.
+    #[error("{}{}", QUOTA_EXCEEDED, .detail)]
+    #[serde(skip)]
+    QuotaExceeded {
+        /// The sizes and the remedy.
+        detail: String,
+    },
+    /// A server without ACLs was asked to resolve a token.
+    #[error("{}", ACL_DISABLED)]
+    #[serde(skip)]
+    AclDisabled,
 }
 
-/// The refusal of a server without ACLs to resolve a token. The wire has only this text.
-const ACL_DISABLED: &str =
-    "ACLs are disabled on this server, but enabled on the agent that asked it to resolve a token";
+/// The message of [`Error::Denied`], and its cause.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[error("{text}")]
+#[serde(from = "String", into = "String")]
+pub struct Denial {
+    kind: DenialKind,
+    text: String,
+}
 
-/// The texts by which the wire tells refused logins apart. Older agents know no variants for them.
-const UNKNOWN_AUTH_METHOD: &str = "ACL not found: auth method ";
-const BEARER_REJECTED: &str = " rejected the bearer token: ";
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum DenialKind {
+    UnknownToken,
+    UnknownAuthMethod,
+    BearerRejected,
+    Other,
+}
+
+impl Serialize for Error {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::QuotaExceeded { .. } | Self::AclDisabled => {
+                Self::serialize(&Self::Refused(self.to_string()), serializer)
+            }
+            _ => Self::serialize(self, serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Error {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(match Self::deserialize(deserializer)? {
+            Self::Refused(text) => match text.strip_prefix(QUOTA_EXCEEDED) {
+                Some(detail) => Self::quota_exceeded(detail),
+                None if text == ACL_DISABLED => Self::AclDisabled,
+                None => Self::Refused(text),
+            },
+            other => other,
+        })
+    }
+}
+
+impl From<String> for Denial {
+    fn from(text: String) -> Self {
+        let kind = if text.starts_with(UNKNOWN_AUTH_METHOD) {
+            DenialKind::UnknownAuthMethod
+        } else if text.contains(BEARER_REJECTED) {
+            DenialKind::BearerRejected
+        } else if !text.starts_with(PERMISSION_DENIED) && text.contains(UNKNOWN_TOKEN) {
+            DenialKind::UnknownToken
+        } else {
+            DenialKind::Other
+        };
+        Self { kind, text }
+    }
+}
+
+impl From<&str> for Denial {
+    fn from(text: &str) -> Self {
+        Self::from(text.to_owned())
+    }
+}
+
+impl From<Denial> for String {
+    fn from(denial: Denial) -> Self {
+        denial.text
+    }
+}
 
 impl Error {
     /// The error of a login with an auth method that does not exist.
     pub(crate) fn unknown_auth_method(name: &str) -> Self {
-        Self::Denied(format!("{UNKNOWN_AUTH_METHOD}{name:?} not found"))
+        Self::Denied(format!("{UNKNOWN_AUTH_METHOD}{name:?} not found").into())
     }
 
     /// Whether the auth method of a login does not exist.
     pub(crate) fn is_unknown_auth_method(&self) -> bool {
-        matches!(self, Self::Denied(why) if why.starts_with(UNKNOWN_AUTH_METHOD))
+        matches!(self, Self::Denied(why) if why.kind == DenialKind::UnknownAuthMethod)
     }
 
     /// The error of a login whose bearer token proves no identity.
     pub(crate) fn bearer_rejected(method: &str, why: &str) -> Self {
-        Self::Denied(format!(
-            "Permission denied: auth method {method:?}{BEARER_REJECTED}{why}"
-        ))
+        Self::Denied(
+            format!("{PERMISSION_DENIED}: auth method {method:?}{BEARER_REJECTED}{why}").into(),
+        )
     }
 
     /// Whether the bearer token of a login proves no identity.
     pub(crate) fn is_bearer_rejected(&self) -> bool {
-        matches!(self, Self::Denied(why) if why.contains(BEARER_REJECTED))
-    }
-
-    /// The error of a server without ACLs that is asked to resolve a token.
-    pub(crate) fn acl_disabled() -> Self {
-        Self::Refused(ACL_DISABLED.to_owned())
+        matches!(self, Self::Denied(why) if why.kind == DenialKind::BearerRejected)
     }
 
     /// The error of a write that the quota of the state refuses.
     pub fn quota_exceeded(detail: &str) -> Self {
-        Self::Refused(format!("{QUOTA_EXCEEDED}{detail}"))
-    }
-
-    /// Whether the quota of the state has refused the write.
-    pub fn is_quota_exceeded(&self) -> bool {
-        matches!(self, Self::Refused(why) if why.starts_with(QUOTA_EXCEEDED))
+        let detail = detail.to_owned();
+        Self::QuotaExceeded { detail }
     }
 
     /// Whether a rate limit has refused the request: that of a token, an address, a server or this agent.
@@ -119,7 +191,7 @@ impl Error {
 
     /// Whether the token does not exist, or has expired.
     pub fn is_unknown_token(&self) -> bool {
-        matches!(self, Self::Denied(why) if !why.starts_with("Permission denied") && why.contains("ACL not found"))
+        matches!(self, Self::Denied(why) if why.kind == DenialKind::UnknownToken)
     }
 }
 
@@ -128,5 +200,33 @@ fn no_room(reason: &str) -> String {
     match shortage {
         Shortage::DiskSpace => format!("no room on the leader's disk: {detail}"),
         _ => format!("the leader is {shortage}: {detail}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_are_decoded_from_the_texts_of_release_0_4_0() {
+        let (refused, denied) = (6, 12);
+        let decode = |variant: u8, text: &str| {
+            let bytes = postcard::to_stdvec(&(variant, text)).unwrap();
+            let error: Error = postcard::from_bytes(&bytes).unwrap();
+            assert_eq!(postcard::to_stdvec(&error).unwrap(), bytes);
+            assert_eq!(error.to_string(), text);
+            error
+        };
+        assert_eq!(
+            decode(refused, "state quota exceeded: x"),
+            Error::quota_exceeded("x")
+        );
+        assert_eq!(decode(refused, ACL_DISABLED), Error::AclDisabled);
+        assert_eq!(decode(refused, "x"), Error::Refused("x".to_owned()));
+        assert!(decode(denied, "token does not exist: ACL not found").is_unknown_token());
+        assert!(!decode(denied, "Permission denied: key 'ACL not found'").is_unknown_token());
+        assert!(decode(denied, "ACL not found: auth method x not found").is_unknown_auth_method());
+        let rejected = "Permission denied: auth method x rejected the bearer token: y";
+        assert!(decode(denied, rejected).is_bearer_rejected());
     }
 }

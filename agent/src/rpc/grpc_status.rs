@@ -20,7 +20,9 @@ impl From<Error> for Status {
             | Error::NoPath
             | Error::Unreachable
             | Error::LeaderRateExceeded => Self::unavailable(text),
-            Error::Refused(_) => Self::failed_precondition(text),
+            Error::Refused(_) | Error::QuotaExceeded { .. } | Error::AclDisabled => {
+                Self::failed_precondition(text)
+            }
             Error::Unknown
             | Error::NoSuchMember(_)
             | Error::NoSuchPeer(_)

@@ -440,7 +440,7 @@ async fn refuse_hidden<A: Api>(server: &Server<A>, destination: &str) -> Result<
         let text = format!(
             "Permission denied: the intentions of {destination:?} are stored in another letter case, for which the token has no permission"
         );
-        return Err(crate::node::Error::Denied(text).into());
+        return Err(crate::node::Error::Denied(text.into()).into());
     }
     Ok(())
 }

@@ -165,7 +165,7 @@ async fn unlisted<A: Api>(
 }
 
 fn denied() -> Error {
-    node::Error::Denied("Permission denied".to_owned()).into()
+    node::Error::Denied("Permission denied".into()).into()
 }
 
 fn not_found() -> Error {

@@ -341,7 +341,7 @@ impl Api for Arc<FakeNode> {
     async fn login(&self, login: Login) -> Result<LoginResponse, NodeError> {
         let refused = format!("login {login:?}");
         self.call(refused.clone())?;
-        Err(NodeError::Denied(refused))
+        Err(NodeError::Denied(refused.into()))
     }
 
     async fn oidc_methods(&self) -> Result<Vec<OidcMethod>, NodeError> {
@@ -352,13 +352,13 @@ impl Api for Arc<FakeNode> {
     async fn oidc_login_page(&self, start: OidcStart) -> Result<String, NodeError> {
         let begun = format!("login page {start:?}");
         self.call(begun.clone())?;
-        Err(NodeError::Denied(begun))
+        Err(NodeError::Denied(begun.into()))
     }
 
     async fn oidc_callback(&self, callback: OidcCallback) -> Result<LoginResponse, NodeError> {
         let refused = format!("callback {callback:?}");
         self.call(refused.clone())?;
-        Err(NodeError::Denied(refused))
+        Err(NodeError::Denied(refused.into()))
     }
 
     async fn logout(&self) -> Result<(), NodeError> {

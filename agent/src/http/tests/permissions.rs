@@ -19,7 +19,7 @@ impl TestServer {
 
     /// Deletes the token of every request.
     fn revoke(&self) {
-        let deleted = NodeError::Denied("ACL not found".to_owned());
+        let deleted = NodeError::Denied("ACL not found".into());
         *self.fake.holder.lock().unwrap() = Err(deleted);
     }
 }

@@ -73,7 +73,7 @@ impl From<&Error> for Refusal {
     fn from(error: &Error) -> Self {
         let cause = match error {
             Error::Denied(_) => Cause::Acl,
-            _ if error.is_quota_exceeded() => Cause::Quota,
+            Error::QuotaExceeded { .. } => Cause::Quota,
             _ if error.is_rate_limited() => Cause::Limit,
             Error::Busy => Cause::Limit,
             Error::Refused(_) => Cause::Rejected,

@@ -85,6 +85,9 @@ async fn apply_all<F: Future<Output = Result<Outcome, Error>>>(
             Ok(Outcome::Error { text, .. }) | Err(Error::Refused(text)) => {
                 refusal.get_or_insert(text);
             }
+            Err(error @ Error::QuotaExceeded { .. }) => {
+                refusal.get_or_insert(error.to_string());
+            }
             Ok(_) => {}
             Err(error) => return Err(error),
         }

@@ -30,7 +30,7 @@ impl Node {
             None => {
                 let holder = self.holder().await?;
                 if holder.is_some_and(|h| !h.may(Resource::Event, &event.name, Access::Write)) {
-                    return Err(Error::Denied("Permission denied".to_owned()));
+                    return Err(Error::Denied("Permission denied".into()));
                 }
                 // Its Lamport clock is behind, so the pool would discard the event after the join.
                 if !self.is_server() && self.inner.gossip.member_list().len() == 1 {

@@ -59,7 +59,7 @@ const RESOLVE_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl From<Denied> for Error {
     fn from(Denied(why): Denied) -> Self {
-        Error::Denied(why)
+        Error::Denied(why.into())
     }
 }
 
@@ -422,7 +422,7 @@ impl Node {
             }
             Err(denied @ Error::Denied(_)) => Err(denied),
             _ => Err(Error::Denied(
-                "cannot resolve the token: this server has not caught up with a leader; use the agent recovery token".to_owned(),
+                "cannot resolve the token: this server has not caught up with a leader; use the agent recovery token".into(),
             )),
         }
     }
@@ -551,7 +551,7 @@ impl Node {
                     rules: Vec::new(),
                     ..allow_all_rules()
                 };
-                if error == Error::acl_disabled() {
+                if error == Error::AclDisabled {
                     // ACLs are being turned on, and no token exists yet: the default policy decides.
                     let config = &self.inner.config;
                     return Ok(Arc::new(
@@ -584,7 +584,7 @@ fn allow_all_rules() -> TokenRules {
 }
 
 fn found_or_denied(holder: Option<SharedResolvedToken>) -> Result<SharedResolvedToken, Error> {
-    holder.ok_or_else(|| Error::Denied("ACL not found".to_owned()))
+    holder.ok_or_else(|| Error::Denied("ACL not found".into()))
 }
 
 impl Server {
@@ -616,7 +616,7 @@ impl Server {
     /// Answers [`Request::TokenRules`].
     pub(in crate::node) fn token_rules(&self, secret: &str) -> Result<Answer, Error> {
         let Some(authorizer) = &self.authorizer else {
-            return Err(Error::acl_disabled());
+            return Err(Error::AclDisabled);
         };
         // The caller keeps the rules, and those of a new server may be incomplete. A voter has been up to date before.
         if self.consensus.state_age().is_none() {

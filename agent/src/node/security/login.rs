@@ -143,15 +143,18 @@ impl Server {
         let (config, env) = (&node.inner.config, &node.inner.env);
         let store = self.shared.load();
         if method_index(&store, &method.name) != Some(method.modify_index) {
-            return Err(Error::Denied(format!(
-                "Permission denied: auth method {:?} changed during the login, log in again",
-                method.name
-            )));
+            return Err(Error::Denied(
+                format!(
+                    "Permission denied: auth method {:?} changed during the login, log in again",
+                    method.name
+                )
+                .into(),
+            ));
         }
         let bound = apply_binding_rules(store.acl(), &method.name, identity, &config.datacenter);
         let bound = bound.map_err(|why| refused(method, &why.to_string()))?;
         if bound.is_empty() {
-            return Err(Error::Denied("Permission denied".to_owned()));
+            return Err(Error::Denied("Permission denied".into()));
         }
         drop(store);
         let ids = (env.random.uuid(), env.random.uuid());
@@ -186,7 +189,7 @@ impl Server {
         node: &Node,
         deadline: Instant,
     ) -> Result<Answer, Error> {
-        let none = || Error::Denied("ACL not found".to_owned());
+        let none = || Error::Denied("ACL not found".into());
         self.up_to_date(deadline).await?;
         let holder = self.holder(&self.shared.load(), &node.caller)?;
         let accessor = holder.ok_or_else(none)?.accessor();
@@ -204,7 +207,7 @@ impl Server {
         }
         if token.ok_or_else(none)?.auth_method.is_empty() {
             return Err(Error::Denied(
-                "Permission denied: token wasn't created via login".to_owned(),
+                "Permission denied: token wasn't created via login".into(),
             ));
         }
         self.propose_acl(AclCommand::DeleteTokens(vec![accessor]), node, deadline)
@@ -302,9 +305,9 @@ fn refused(method: &AclMethod, why: &str) -> Error {
     let why: String = why.chars().take(REASON_CHARS_MAX).collect();
     tracing::info!(target: "acl", "login refused: auth_method={name} error={why}");
     match method.kind.as_str() {
-        "oidc" => Error::Denied(format!(
-            "Permission denied: auth method {name:?} rejected the login: {why}"
-        )),
+        "oidc" => Error::Denied(
+            format!("Permission denied: auth method {name:?} rejected the login: {why}").into(),
+        ),
         _ => Error::bearer_rejected(name, &why),
     }
 }

@@ -265,7 +265,7 @@ impl Authorizer {
         };
         match fetched {
             Some(Fetched::Found(token, _)) if token.is_expired(self.env.clock.unix_ms()) => {
-                Err(Error::Denied("ACL not found".to_owned()))
+                Err(Error::Denied("ACL not found".into()))
             }
             Some(Fetched::Found(token, links)) => {
                 match not_replicated(acl, token, links.required(store)) {
@@ -277,7 +277,7 @@ impl Authorizer {
                 }
             }
             Some(Fetched::Missing) if is_anonymous => Ok(anonymous()),
-            Some(Fetched::Missing) => Err(Error::Denied("ACL not found".to_owned())),
+            Some(Fetched::Missing) => Err(Error::Denied("ACL not found".into())),
             Some(failed)
                 if failed.is_down() && self.primary_tokens.down_policy == DownPolicy::Allow =>
             {
