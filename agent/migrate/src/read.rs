@@ -11,7 +11,7 @@ use crate::catalog::{CatalogScope, is_serf_health};
 use crate::inventory::intentions_as_entries;
 use crate::object::text;
 use crate::preflight::refuse_hidden_secrets;
-use crate::retry::UNKNOWN_KIND;
+use crate::retry::Cause;
 use crate::side::ReadOnly;
 use crate::{Error, Kind};
 
@@ -107,7 +107,7 @@ async fn entries_kind_by_kind(side: &ReadOnly) -> Result<(Vec<Value>, u64), Erro
 
 /// Whether a list failed because Consul does not know the kind of config entry, which may be the empty one.
 pub(crate) fn is_unknown_kind(error: &Error) -> bool {
-    matches!(error, Error::Read { source, .. } if source.to_string().contains(UNKNOWN_KIND))
+    matches!(error, Error::Read { source, .. } if Cause::of(source) == Cause::UnknownKind)
 }
 
 /// The path of an object whose list shows only a part of it.

@@ -37,7 +37,7 @@ const OUTAGES: [&str; 11] = [
 const TOO_LARGE: &str = "length limit exceeded";
 
 /// In Consul's answer about a kind of config entry that only newer versions have.
-pub(crate) const UNKNOWN_KIND: &str = "invalid config entry kind";
+const UNKNOWN_KIND: &str = "invalid config entry kind";
 
 /// What the result of a request means for sending it again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,35 +50,59 @@ pub(crate) enum Verdict {
     Outage,
 }
 
-/// Judges a result.
-pub(crate) fn judge(result: &Result<Response, Error>) -> Verdict {
-    match result {
-        Ok(response) => match response.status.as_u16() {
-            429 | 502 | 503 | 504 => Verdict::Outage,
-            500 => {
-                let body = String::from_utf8_lossy(&response.body);
-                match OUTAGES.iter().any(|words| body.contains(words)) {
-                    true => Verdict::Outage,
-                    false if body.contains(UNKNOWN_KIND) => Verdict::Final,
-                    false => Verdict::Unclear,
-                }
-            }
-            _ => Verdict::Final,
-        },
-        // A certificate does not become valid by waiting.
-        Err(Error::Connect { reason, .. }) if reason.contains("certificate") => Verdict::Final,
-        Err(Error::Connect { .. } | Error::Timeout { .. }) => Verdict::Outage,
-        Err(error @ Error::Transport { .. }) => match is_too_large(error) {
-            true => Verdict::Final,
-            false => Verdict::Outage,
-        },
-        Err(_) => Verdict::Final,
+/// Why a request failed. Consul's answers and the client's errors have only text for it, which is parsed here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The cluster is unreachable, overloaded, or has no leader.
+    Outage,
+    /// Consul does not know the kind of config entry.
+    UnknownKind,
+    /// The answer is larger than the client accepts.
+    TooLarge,
+    /// Any other status 500.
+    Internal,
+    /// Anything else, such as a refusal or an invalid certificate.
+    Other,
+}
+
+impl Cause {
+    /// Decodes an error of the client.
+    pub(crate) fn of(error: &Error) -> Self {
+        match error {
+            Error::Status { status, body } => Self::of_answer(status.as_u16(), body),
+            Error::Connect { reason, .. } if reason.contains("certificate") => Self::Other,
+            Error::Transport { reason, .. } if reason.contains(TOO_LARGE) => Self::TooLarge,
+            Error::Connect { .. } | Error::Transport { .. } | Error::Timeout { .. } => Self::Outage,
+            _ => Self::Other,
+        }
+    }
+
+    fn of_answer(status: u16, body: &str) -> Self {
+        match status {
+            429 | 502..=504 => Self::Outage,
+            _ if body.contains(UNKNOWN_KIND) => Self::UnknownKind,
+            500 if OUTAGES.iter().any(|words| body.contains(words)) => Self::Outage,
+            500 => Self::Internal,
+            _ => Self::Other,
+        }
     }
 }
 
-/// Whether the answer was larger than the client accepts.
-pub(crate) fn is_too_large(error: &Error) -> bool {
-    matches!(error, Error::Transport { reason, .. } if reason.contains(TOO_LARGE))
+/// Judges a result.
+pub(crate) fn judge(result: &Result<Response, Error>) -> Verdict {
+    let cause = match result {
+        Ok(response) if response.status.is_success() => return Verdict::Final,
+        Ok(response) => Cause::of_answer(
+            response.status.as_u16(),
+            &String::from_utf8_lossy(&response.body),
+        ),
+        Err(error) => Cause::of(error),
+    };
+    match cause {
+        Cause::Outage => Verdict::Outage,
+        Cause::Internal => Verdict::Unclear,
+        Cause::UnknownKind | Cause::TooLarge | Cause::Other => Verdict::Final,
+    }
 }
 
 /// Sends a request with `send` until its result is final, with growing pauses, but no longer than `outage_max` during an
@@ -168,7 +192,10 @@ mod tests {
         let server = ScriptedServer::start(&[(200, "0123456789")]).await;
         let client = Client::new(&server.address).expect("an address");
         let result = client.with_answer_bytes_max(5).get("/v1/kv/a").await;
-        assert!(is_too_large(result.as_ref().expect_err("too large")));
+        assert_eq!(
+            Cause::of(result.as_ref().expect_err("too large")),
+            Cause::TooLarge
+        );
         assert_eq!(judge(&result), Verdict::Final);
     }
 

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::Error;
 use crate::request::Request;
-use crate::retry::{OUTAGE_TIME_MAX, UNCLEAR_TIME_MAX, Verdict, is_too_large, judge, until_final};
+use crate::retry::{Cause, OUTAGE_TIME_MAX, UNCLEAR_TIME_MAX, Verdict, judge, until_final};
 
 /// One of the two clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl ReadOnly {
         };
         match small.get(path).await {
             Ok(response) => Ok(Some(response)),
-            Err(Error::Read { source, .. }) if is_too_large(&source) => Ok(None),
+            Err(Error::Read { source, .. }) if Cause::of(&source) == Cause::TooLarge => Ok(None),
             Err(error) => Err(error),
         }
     }
