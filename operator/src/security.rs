@@ -36,8 +36,8 @@ use crate::agent_config::{configurations, field};
 use crate::crd::{ConsulCluster, Stage};
 use crate::names;
 
-// How the descriptions of the operator's tokens start. `remove-datacenter` finds tokens by them, also those of older
-// releases, so they cannot change.
+// How the descriptions of the operator's tokens start. Tokens from before 0.5.0 have no `accessor_in` and are
+// recognised by these, so they cannot change.
 pub(crate) const AGENT_TOKEN: &str =
     "Agents of this cluster register themselves and their services' checks";
 pub(crate) const DNS_TOKEN: &str = "Agents of this cluster answer DNS";
@@ -46,6 +46,16 @@ pub(crate) const REPLICATION_TOKEN: &str = "Replication to";
 
 /// Name of the ACL policy with which agents answer DNS.
 pub(crate) const DNS_POLICY: &str = "consul-operator-dns";
+
+/// The accessor ID that the operator of a secondary datacenter gives the token with this secret ID. All datacenters store
+/// their tokens in the primary, and this marks the owner in a field that nobody can edit.
+pub(crate) fn accessor_in(datacenter: &str, secret: &str) -> String {
+    let input = format!("accessor/{datacenter}/{secret}");
+    let digest = ring::digest::digest(&ring::digest::SHA256, input.as_bytes());
+    let mut bytes = [0; 16];
+    bytes.copy_from_slice(&digest.as_ref()[..16]);
+    uuid::Uuid::from_bytes(bytes).to_string()
+}
 
 /// Current stages, as the driver read them from the cluster's Secret.
 pub(crate) fn stages(cluster: &ConsulCluster) -> Stages {

@@ -9,14 +9,11 @@ use serde_json::Value;
 use super::access::AclApi;
 use super::federation_secret::datacenter_name;
 use super::read::KubeContext;
-use crate::security::federation::Record;
-use crate::security::{AGENT_TOKEN, DNS_TOKEN, OPERATOR_TOKEN, REPLICATION_TOKEN};
+use crate::security::federation::{Record, policy_name};
+use crate::security::{AGENT_TOKEN, DNS_TOKEN, OPERATOR_TOKEN, accessor_in};
 
 /// Serf's number for a member that is alive.
 const ALIVE: u64 = 1;
-
-/// How the descriptions of the tokens of a datacenter start. They end with its name.
-const TOKENS: [&str; 4] = [REPLICATION_TOKEN, OPERATOR_TOKEN, AGENT_TOKEN, DNS_TOKEN];
 
 /// Arguments of `remove-datacenter`.
 #[derive(Debug, ClapArgs)]
@@ -95,9 +92,21 @@ fn text<'a>(object: &'a Value, field: &str) -> &'a str {
 
 /// Whether an operator or `federation-secret` has created the token for this datacenter.
 fn is_of(token: &Value, datacenter: &str) -> bool {
-    let description = text(token, "Description");
-    TOKENS.iter().any(|start| description.starts_with(start))
-        && description.ends_with(&format!(" datacenter {datacenter}"))
+    let policies: Vec<_> = items(&token["Policies"])
+        .map(|one| text(one, "Name"))
+        .collect();
+    policies == [policy_name(datacenter).as_str()]
+        || token["AccessorID"] == accessor_in(datacenter, text(token, "SecretID"))
+        || legacy_owner(text(token, "Description")) == Some(datacenter)
+}
+
+/// The datacenter of a token from before 0.5.0, which only its description records.
+fn legacy_owner(description: &str) -> Option<&str> {
+    let (purpose, datacenter) = description.rsplit_once(" in datacenter ")?;
+    let is_management = purpose
+        .rsplit_once(' ')
+        .is_some_and(|(start, _)| start == OPERATOR_TOKEN);
+    (is_management || [AGENT_TOKEN, DNS_TOKEN].contains(&purpose)).then_some(datacenter)
 }
 
 #[cfg(test)]
@@ -107,13 +116,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn tokens_are_found_whatever_their_description() {
+        for token in [
+            json!({"AccessorID": accessor_in("west", "s"), "SecretID": "s"}),
+            json!({"Policies": [{"Name": policy_name("west")}]}),
+        ] {
+            assert!(is_of(&token, "west") && !is_of(&token, "north"), "{token}");
+        }
+    }
+
+    #[test]
     fn tokens_of_users_and_of_other_datacenters_stay() {
         for (description, is_removed) in [
-            ("Replication to datacenter west", true),
             ("Operator of ConsulCluster prod/c in datacenter west", true),
             ("Agents of this cluster answer DNS in datacenter west", true),
             ("Agents of this cluster answer DNS", false),
-            ("Replication to datacenter northwest", false),
+            (
+                "Agents of this cluster answer DNS in datacenter northwest",
+                false,
+            ),
+            ("Replication to S3 in datacenter west", false),
             ("Billing in datacenter west", false),
         ] {
             let token = json!({"Description": description});

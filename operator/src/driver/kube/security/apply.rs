@@ -120,9 +120,18 @@ impl Kube {
 
     /// The body of the request that creates a management token.
     fn management_token(&self, secret: &str) -> String {
-        let description = self.token_description();
-        let policies = json!([{"Name": "global-management"}]);
-        json!({"SecretID": secret, "Description": description, "Policies": policies}).to_string()
+        self.new_token(secret, &self.token_description(), "global-management")
+    }
+
+    /// The body of the request that creates a token with one policy.
+    fn new_token(&self, secret: &str, description: &str, policy: &str) -> String {
+        let policies = json!([{"Name": policy}]);
+        let mut token =
+            json!({"SecretID": secret, "Description": description, "Policies": policies});
+        if self.desired.secondary_of.is_some() {
+            token["AccessorID"] = json!(security::accessor_in(&self.desired.datacenter, secret));
+        }
+        token.to_string()
     }
 
     async fn change_token(&self, observed: &Observed, op: &TokenOp) -> Result<(), Error> {
@@ -234,17 +243,12 @@ impl Kube {
                 .await?;
         }
         if !self.knows_token(observed, secret).await {
-            // All datacenters store their tokens in the primary, where `remove-datacenter` has to find them.
             let description = match self.desired.secondary_of {
                 Some(_) => format!("{description} in datacenter {}", self.desired.datacenter),
                 None => description.to_owned(),
             };
-            let token = json!({
-                "SecretID": secret,
-                "Description": description,
-                "Policies": [{"Name": name}],
-            });
-            self.call_leader(observed, Method::PUT, "/v1/acl/token", token.to_string())
+            let token = self.new_token(secret, &description, name);
+            self.call_leader(observed, Method::PUT, "/v1/acl/token", token)
                 .await?;
         }
         Ok(())

@@ -112,6 +112,8 @@ impl Kube {
             known.push(KnownToken {
                 is_management: policies.any(|policy| policy["Name"] == "global-management"),
                 is_borrowed: self.desired.secondary_of.is_some()
+                    && token["AccessorID"]
+                        != security::accessor_in(&self.desired.datacenter, secret)
                     && description != self.token_description(),
                 secret: agent_types::Secret(secret.clone()),
                 accessor: token["AccessorID"].as_str()?.to_owned(),
