@@ -75,7 +75,7 @@ pub(super) fn start(
 pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> Option<Action> {
     if !evidence.expired.is_empty() {
         let client = secrets.client.as_ref();
-        if client.is_some_and(|client| !has_expired(&client.cert, evidence.now)) {
+        if client.is_some_and(|client| !has_expired(secrets, &client.cert, evidence.now)) {
             return Some(Action::Restart(evidence.expired.clone()));
         }
     }
@@ -102,8 +102,9 @@ pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> 
         return Some(Action::Reload(behind));
     }
     // An agent with its old certificate is still trusted after a renewal.
-    let is_due =
-        expires_soon(&secrets.server.cert, evidence.now) && is_renewing(secrets, evidence.now);
+    let is_due = (expires_soon(&secrets.server.cert, evidence.now)
+        || has_expired(secrets, &secrets.server.cert, evidence.now))
+        && is_renewing(secrets, evidence.now);
     let changing = (secrets.next.is_some() && !is_due) || secrets.stages.tls < Stage::Full;
     match evidence.unknown.first() {
         Some(name) if changing => Some(Action::Wait(format!(
@@ -148,7 +149,8 @@ pub(super) fn continue_rotation(secrets: &ClusterSecrets, next: &NextCertificate
 pub(crate) fn is_renewing(secrets: &ClusterSecrets, now: i64) -> bool {
     match &secrets.next {
         _ if secrets.stages.tls < Stage::Full => false,
-        _ if has_expired(&secrets.server.cert, now) => true,
+        _ if has_expired(secrets, &secrets.server.cert, now) => true,
+        Some(next) if drops_expired_authorities(secrets, next, now) => true,
         // Among several authorities of the user, another one may have signed the new certificates.
         Some(next) => {
             next.authorities == secrets.authorities
@@ -158,8 +160,19 @@ pub(crate) fn is_renewing(secrets: &ClusterSecrets, now: i64) -> bool {
     }
 }
 
-fn has_expired(pem: &str, now: i64) -> bool {
-    pem::validity(pem).is_ok_and(|valid| valid.ends < now)
+/// Whether the certificate or its CA has expired.
+fn has_expired(secrets: &ClusterSecrets, certificate: &str, now: i64) -> bool {
+    pem::trusted_until(&secrets.authorities, certificate).is_ok_and(|end| end < now)
+}
+
+/// Whether the rotation removes CAs, and all of them have expired. Agents that still have only those reach nobody.
+fn drops_expired_authorities(secrets: &ClusterSecrets, next: &NextCertificates, now: i64) -> bool {
+    let mut dropped = super::certificates(&secrets.authorities);
+    dropped.retain(|one| !holds_all(&next.authorities, one));
+    !dropped.is_empty()
+        && dropped
+            .iter()
+            .all(|one| pem::validity(one).is_ok_and(|valid| valid.ends < now))
 }
 
 /// Whether less than a third of the lifetime is left.

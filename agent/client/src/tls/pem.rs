@@ -53,6 +53,25 @@ pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, String>
     Ok(Validity::of(&cert))
 }
 
+/// The last second in which the first certificate of `chain` and its CA in `authorities` are both valid.
+///
+/// # Errors
+/// When a certificate cannot be parsed.
+pub fn trusted_until(authorities: &str, chain: &str) -> Result<i64, String> {
+    let (trusted, chain) = (trust::parse(authorities)?, certificates(chain)?);
+    let own = validity_of(&chain[0])?.ends;
+    if trusted.iter().all(|one| one.validity.ends >= own) {
+        return Ok(own);
+    }
+    let ends = trusted.iter().filter_map(|one| {
+        let end = one.validity.ends.min(own);
+        verify(std::slice::from_ref(one), &chain, end)
+            .is_ok()
+            .then_some(end)
+    });
+    Ok(ends.max().unwrap_or(own))
+}
+
 /// Checks that a certificate matches its key and CA, is valid at `now` (seconds since the Unix epoch), and has all of
 /// `names`.
 ///
@@ -74,20 +93,9 @@ pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Resu
             good.begins - now
         ));
     }
-    let (own, between) = (&chain[0], &chain[1..]);
-    let at = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now).unwrap_or(0)));
-    let roots = trust::roots_for(&trusted, own, at);
-    if roots.is_empty() {
-        return Err("ca.crt: it has expired, or lacks CA:TRUE".to_owned());
-    }
-    let provider = Arc::new(super::crypto_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
-        .build()
-        .map_err(|error| format!("ca.crt: {error}"))?;
-    verifier
-        .verify_client_cert(own, between, at)
-        .map_err(|error| format!("tls.crt: it cannot be verified with ca.crt: {error}"))?;
-    let parsed = ParsedCertificate::try_from(own).map_err(|error| format!("tls.crt: {error}"))?;
+    verify(&trusted, &chain, now)?;
+    let parsed =
+        ParsedCertificate::try_from(&chain[0]).map_err(|error| format!("tls.crt: {error}"))?;
     for name in names {
         let wanted = ServerName::try_from(name.clone())
             .map_err(|_| format!("\"{name}\" is not a valid name for a certificate"))?;
@@ -113,6 +121,27 @@ pub fn has_dns_name(pem: &str, name: &str) -> bool {
 /// The first problem. The message never contains the key.
 pub fn check_pair(pair: &Pair) -> Result<(), String> {
     chain_with_key(pair).map(drop)
+}
+
+fn verify(
+    trusted: &[trust::Trusted],
+    chain: &[CertificateDer<'static>],
+    now: i64,
+) -> Result<(), String> {
+    let (own, between) = (&chain[0], &chain[1..]);
+    let at = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now).unwrap_or(0)));
+    let roots = trust::roots_for(trusted, own, at);
+    if roots.is_empty() {
+        return Err("ca.crt: it has expired, or lacks CA:TRUE".to_owned());
+    }
+    let provider = Arc::new(super::crypto_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+        .build()
+        .map_err(|error| format!("ca.crt: {error}"))?;
+    verifier
+        .verify_client_cert(own, between, at)
+        .map_err(|error| format!("tls.crt: it cannot be verified with ca.crt: {error}"))?;
+    Ok(())
 }
 
 fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, String> {

@@ -126,6 +126,43 @@ fn a_renewal_that_is_due_does_not_wait_for_an_absent_agent() {
 }
 
 #[test]
+fn certificates_whose_ca_has_expired_are_replaced_although_no_agent_responds() {
+    use agent_client::tls::issue::{Authority, authority};
+    let mut world = World::new("{}", all(Stage::Full));
+    world.settle();
+    let brief = authority(&Authority {
+        common_name: "Agents of prod/demo".to_owned(),
+        lifetime: std::time::Duration::from_secs(3600),
+        ..Authority::default()
+    })
+    .unwrap();
+    let old = issue::certificates(&world.cluster, &world.user_secrets, Some(&brief)).unwrap();
+    let mut secrets = ClusterSecrets {
+        authorities: old.authorities,
+        signer: None,
+        server: old.server.clone(),
+        ..world.secrets.clone()
+    };
+    let evidence = Evidence {
+        unknown: vec!["absent".to_owned()],
+        now: world.now + DAY,
+        ..Evidence::default()
+    };
+    while secrets.server == old.server {
+        match decide_renewal(&world.cluster, &secrets, &world.user_secrets, &evidence) {
+            Action::Save(kept, _) => secrets = *kept,
+            other => panic!("{other}"),
+        }
+        assert!(is_renewing(&secrets, evidence.now));
+    }
+    assert_eq!(
+        pem::trusted_until(&secrets.authorities, &old.server.cert),
+        Ok(pem::validity(&brief.cert).unwrap().ends),
+        "the new CA has the same name"
+    );
+}
+
+#[test]
 fn certificates_follow_the_cluster_domain() {
     let mut world = World::new("{}", all(Stage::Full));
     world.cluster = cluster("{tls: {clusterDomain: k8s.example}}");

@@ -353,8 +353,9 @@ fn security_status(secrets: &ClusterSecrets) -> Security {
     let Stages { gossip, tls, acl } = secrets.stages;
     let ends = [Some(&secrets.server), secrets.client.as_ref()];
     let ends = ends.into_iter().flatten();
-    let ends =
-        ends.filter_map(|pair| Some(agent_client::tls::pem::validity(&pair.cert).ok()?.ends));
+    let ends = ends.filter_map(|pair| {
+        agent_client::tls::pem::trusted_until(&secrets.authorities, &pair.cert).ok()
+    });
     let ends = ends.min().filter(|_| tls > Stage::Disabled);
     Security {
         gossip,
