@@ -1,5 +1,7 @@
 //! Copies the key/value store in pieces, so that memory does not depend on the size of all values.
 
+use std::cell::RefCell;
+
 use agent_client::Response;
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt as _, stream};
@@ -63,6 +65,15 @@ pub(crate) struct LastCopy {
     pub(crate) marks: Copied,
     /// Index of the old side before it was read.
     pub(crate) index: u64,
+    /// The marks that an unfinished update may have written; [`NOT_COPIED`] for a deletion.
+    attempted: RefCell<Copied>,
+}
+
+impl LastCopy {
+    fn attempt_deletions(&self, keys: &[String]) {
+        let marks = keys.iter().map(|key| (key.clone(), NOT_COPIED));
+        self.attempted.borrow_mut().extend(marks);
+    }
 }
 
 /// Whether differences are counted or removed.
@@ -155,8 +166,12 @@ impl Keys<'_> {
             }
         }
         self.count_surplus(&mut tally, &plan.new, &plan.old);
-        let index = plan.index;
-        Ok((tally, LastCopy { marks, index }))
+        let last = LastCopy {
+            marks,
+            index: plan.index,
+            ..LastCopy::default()
+        };
+        Ok((tally, last))
     }
 
     /// Counts the keys that only the new side has.
@@ -175,6 +190,7 @@ impl Keys<'_> {
         last: &mut LastCopy,
         is_complete: bool,
     ) -> Result<Tally, Error> {
+        self.recover(last).await?;
         let (old, index) = list(self.old, self.prefix).await?;
         // A restored cluster goes back, and what it lost was not deleted by anybody. Consul also goes back below a prefix once
         // it forgets old deletions: then all keys are read again, and nothing changes.
@@ -184,6 +200,7 @@ impl Keys<'_> {
             .keys()
             .filter(|key| old.binary_search(key).is_err());
         let gone: Vec<String> = gone.cloned().collect();
+        last.attempt_deletions(&gone);
         let mut tally = match is_restored {
             true => Tally::default(),
             false => self.delete(&gone, &last.marks).await?,
@@ -198,7 +215,7 @@ impl Keys<'_> {
             tally.same += old.len() - read;
         }
         let mut marks = Vec::new();
-        let mut visits = self.visits(&old, changed, Some(&last.marks), Task::Write);
+        let mut visits = self.visits(&old, changed, Some(&*last), Task::Write);
         while let Some((_, visited)) = visits.next().await {
             let visited = visited?;
             tally.append(visited.tally);
@@ -207,7 +224,24 @@ impl Keys<'_> {
         drop(visits);
         last.marks.extend(marks);
         last.index = index;
+        last.attempted.get_mut().clear();
         Ok(tally)
+    }
+
+    /// Records the writes of a failed update that have reached the new side, so that later changes of them are followed.
+    async fn recover(&self, last: &mut LastCopy) -> Result<(), Error> {
+        for (key, mark) in last.attempted.get_mut().iter() {
+            let name = std::slice::from_ref(key);
+            let piece = pieces(name, 1).remove(0);
+            if let Entries::Read(pairs) = read(self.new.reader(), name, &piece).await? {
+                let there = pairs.iter().find(|pair| pair.key == *key);
+                if there.map_or(NOT_COPIED, Pair::mark) == *mark {
+                    last.marks.insert(key.clone(), *mark);
+                }
+            }
+        }
+        last.attempted.get_mut().clear();
+        Ok(())
     }
 
     /// The pieces in which something was written or deleted after an index.
@@ -241,13 +275,13 @@ impl Keys<'_> {
         &'s self,
         keys: &'s [String],
         pieces: Vec<Piece>,
-        copied: Option<&'s Copied>,
+        last: Option<&'s LastCopy>,
         task: Task,
     ) -> LocalBoxStream<'s, (Piece, Result<Visited, Error>)> {
         let total: usize = pieces.iter().map(|piece| piece.range.len()).sum();
         let mut done = 0;
         let visit = move |piece: Piece| async move {
-            let visited = self.visit(keys, piece.clone(), copied, task).await;
+            let visited = self.visit(keys, piece.clone(), last, task).await;
             (piece, visited)
         };
         let visits = stream::iter(pieces).map(visit);
@@ -263,9 +297,10 @@ impl Keys<'_> {
         &self,
         keys: &[String],
         piece: Piece,
-        copied: Option<&Copied>,
+        last: Option<&LastCopy>,
         task: Task,
     ) -> Result<Visited, Error> {
+        let copied = last.map(|last| &last.marks);
         let mut visited = Visited::default();
         let mut open = vec![piece];
         while let Some(piece) = open.pop() {
@@ -315,12 +350,18 @@ impl Keys<'_> {
             };
             let outdated: Copied = ephemeral.iter().filter_map(outdated).collect();
             let names: Vec<String> = outdated.keys().cloned().collect();
+            let differences = compare(old, &new, copied);
+            if let Some(last) = last {
+                last.attempt_deletions(&names);
+                for pairs in [&differences.create, &differences.change] {
+                    last.attempted.borrow_mut().extend(marks_of(pairs));
+                }
+            }
             match task {
                 Task::Compare => tally.deleted.extend(names.iter().map(String::as_str)),
                 Task::Write => tally.append(self.delete(&names, &outdated).await?),
             }
             marks.extend(ephemeral.into_iter().map(|key| (key, NOT_COPIED)));
-            let differences = compare(old, &new, copied);
             tally.same += differences.same.len();
             marks.extend(differences.same);
             for (pairs, names) in [
@@ -581,111 +622,4 @@ fn has_keys_of(keys: &[String], name: &str, is_prefix: bool) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use agent_client::Client;
-    use agent_env::SeededRandom;
-    use agent_testing::{ScriptedAnswer, ScriptedServer};
-
-    struct Silent;
-
-    impl Observer for Silent {
-        fn progress(&self, _: Kind, _: usize, _: usize) {}
-        fn note(&self, _: &str) {}
-    }
-
-    /// Copies all keys between clusters that give these answers. Returns the result, and the requests to the new side.
-    async fn copy(old: &[ScriptedAnswer], new: &[ScriptedAnswer]) -> (Tally, Vec<String>) {
-        let (old, new) = (
-            ScriptedServer::start(old).await,
-            ScriptedServer::start(new).await,
-        );
-        let client = |server: &ScriptedServer| Client::new(&server.address).expect("an address");
-        let keys = Keys {
-            old: &ReadOnly::new(client(&old), Side::Old, Arc::new(SeededRandom::new(1))),
-            new: &Target::new(client(&new), Arc::new(SeededRandom::new(2))),
-            prefix: "",
-            is_followed: false,
-            prunes: false,
-            is_preview: false,
-            observer: &Silent,
-        };
-        let (_, plan) = keys.plan().await.expect("both sides answer");
-        let (tally, _) = keys.copy(plan).await.expect("the copy goes on");
-        (tally, new.lines())
-    }
-
-    #[tokio::test]
-    async fn key_whose_name_consul_refuses_in_urls_is_copied() {
-        let entries =
-            r#"[{"Key": "a", "Flags": 0}, {"Key": "a\u0001", "Flags": 7, "Value": "eA=="}]"#;
-        let old = [(200, r#"["a\u0001"]"#), (400, ""), (200, entries)];
-        let new = [(404, ""), (400, ""), (404, ""), (400, ""), (200, "{}")];
-        let (tally, requests) = copy(&old, &new).await;
-        assert_eq!(tally.created.first, ["a\u{1}"]);
-        assert_eq!(tally.failed, []);
-        let writes = ["PUT /v1/kv/a%01?flags=7", "PUT /v1/txn"];
-        assert_eq!(requests[3..], writes);
-    }
-
-    #[tokio::test]
-    async fn key_whose_name_is_redirected_is_written_in_a_transaction() {
-        let old = [
-            (200, r#"["a//b"]"#),
-            (200, r#"[{"Key": "a//b", "Flags": 0}]"#),
-        ];
-        let (tally, _) = copy(&old, &[(404, ""), (404, ""), (301, ""), (200, "{}")]).await;
-        assert_eq!(tally.created.first, ["a//b"]);
-    }
-
-    #[tokio::test]
-    async fn keys_whose_common_prefix_is_redirected_are_read_by_a_shorter_one() {
-        let entries = r#"[{"Key": "app/.env", "Flags": 0}, {"Key": "app/.git", "Flags": 0}]"#;
-        let list = r#"["app/.env", "app/.git"]"#;
-        let old = [(200, list), (301, ""), (200, entries)];
-        let (tally, _) = copy(&old, &[(404, ""), (404, ""), (200, "{}")]).await;
-        assert_eq!(tally.created.first, ["app/.env", "app/.git"]);
-    }
-
-    #[tokio::test]
-    async fn key_that_cannot_be_read_is_named_and_the_others_are_copied() {
-        let large: &str = "x".repeat(PIECE_BYTES_MAX + 1).leak();
-        let list = r#"["a", "b\u0001"]"#;
-        let a = r#"[{"Key": "a", "Flags": 0, "Value": "eA=="}]"#;
-        // All together, then each alone, the last one first.
-        let old = [(200, list), (200, large), (400, ""), (200, large), (200, a)];
-        let new = [(404, ""), (404, ""), (404, ""), (404, ""), (200, "true")];
-        let (tally, requests) = copy(&old, &new).await;
-        assert_eq!(tally.created.first, ["a"]);
-        assert_eq!(requests[4..], ["PUT /v1/kv/a?flags=0"]);
-        let failed: Vec<_> = tally.failed.iter().map(|one| one.name.as_str()).collect();
-        assert_eq!(failed, ["b\u{1}"]);
-    }
-
-    #[tokio::test]
-    async fn key_whose_name_is_not_utf8_is_reported() {
-        let old = [(200, r#"["caf\ufffd"]"#), (404, ""), (404, "")];
-        let (tally, _) = copy(&old, &[(404, ""), (404, "")]).await;
-        assert_eq!(tally.failed.len(), 1);
-    }
-
-    #[tokio::test]
-    async fn page_that_a_proxy_does_not_find_is_no_empty_store() {
-        let server = ScriptedServer::start(&[(404, "no such page")]).await;
-        let client = Client::new(&server.address).expect("an address");
-        let old = ReadOnly::new(client, Side::Old, Arc::new(SeededRandom::new(1)));
-        assert!(matches!(list(&old, "").await, Err(Error::Read { .. })));
-    }
-
-    #[test]
-    fn sorted_lists_are_compared_by_key_and_by_prefix() {
-        let keys = ["a", "app/1", "app/2", "b"].map(str::to_owned);
-        assert!(has_keys_of(&keys, "app/", true));
-        assert!(!has_keys_of(&keys, "app/", false));
-        assert!(has_keys_of(&keys, "b", false));
-        assert!(!has_keys_of(&keys, "c", true));
-        assert_eq!(missing(&keys, &keys[..3]).first, ["b"]);
-    }
-}
+mod tests;

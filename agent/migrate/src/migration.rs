@@ -250,9 +250,10 @@ impl<'a> Migration<'a> {
             self.copied_keys = copied;
             return result;
         }
-        let (tally, copied) = self.objects(kind).copy(self.copied.get(&kind)).await?;
+        let mut copied = self.copied.remove(&kind).unwrap_or_default();
+        let result = self.objects(kind).update(&mut copied).await;
         self.copied.insert(kind, copied);
-        Ok(tally)
+        result
     }
 
     fn keys(&self) -> Keys<'_> {

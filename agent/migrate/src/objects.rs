@@ -1,5 +1,8 @@
 //! Copies the kinds that are compared as whole inventories: all but keys.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
 use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
@@ -8,7 +11,7 @@ use agent_env::Backoff;
 use crate::catalog::{self, CatalogScope};
 use crate::compare::{Action, Comparison, Write, compare};
 use crate::inventory;
-use crate::object::{Inventory, text};
+use crate::object::{Inventory, Object, is_same, text};
 use crate::read::{Listing, list};
 use crate::request::request;
 use crate::retry::{FIRST_PAUSE, LONGEST_PAUSE, OUTAGE_TIME_MAX};
@@ -36,9 +39,33 @@ pub(crate) struct Objects<'a> {
 pub(crate) struct LastCopy {
     inventory: Inventory,
     index: u64,
+    /// The objects that an unfinished update may have written, by name; `None` for a deletion.
+    attempted: RefCell<BTreeMap<String, Option<Object>>>,
 }
 
 impl LastCopy {
+    fn attempt(&self, writes: &[Write<'_>], old: &Inventory) {
+        let objects = writes
+            .iter()
+            .map(|write| (write.name.to_owned(), old.objects.get(write.name).cloned()));
+        self.attempted.borrow_mut().extend(objects);
+    }
+
+    /// Records the writes of a failed update that have reached the new side, so that later changes of them are followed.
+    fn recover(&mut self, new: &Inventory) {
+        for (name, object) in self.attempted.take() {
+            match (object, new.objects.get(&name)) {
+                (Some(object), Some(there)) if is_same(&object.value, &there.value) => {
+                    self.inventory.objects.insert(name, object);
+                }
+                (None, None) => {
+                    self.inventory.objects.remove(&name);
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// The same without objects that the old side no longer has. When a cluster was restored, nobody deleted them.
     fn without_lost(&self, old: &Inventory) -> Inventory {
         let mut inventory = self.inventory.clone();
@@ -102,6 +129,9 @@ impl Objects<'_> {
                     .as_ref()
             });
             let comparison = compare(copied, &old, &new);
+            if let Some(last) = last {
+                last.attempt(&comparison.writes, &old);
+            }
             let refused = self.write(&comparison, &old, &mut written).await;
             let outage = refused.iter().find(|(_, refusal)| refusal.is_outage);
             if let Some((_, refusal)) = outage
@@ -125,9 +155,22 @@ impl Objects<'_> {
             let last = LastCopy {
                 inventory: old,
                 index: listing.index,
+                attempted: RefCell::default(),
             };
             return Ok((tally, last));
         }
+    }
+
+    /// Copies what the old side has changed since the last copy.
+    pub(crate) async fn update(&self, last: &mut LastCopy) -> Result<Tally, Error> {
+        if !last.attempted.get_mut().is_empty() {
+            let listing = list(self.new.reader(), self.kind, self.scope).await?;
+            let (_, new) = self.inventories(&listing, &listing).await?;
+            last.recover(&new);
+        }
+        let (tally, copied) = self.copy(Some(&*last)).await?;
+        *last = copied;
+        Ok(tally)
     }
 
     /// What counts as copied before this process began. The new side's changes of it are kept.
@@ -297,7 +340,19 @@ fn summarize(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::object::Object;
+
+    #[test]
+    fn object_of_a_failed_update_is_deleted_when_the_old_side_deletes_it() {
+        let (mut last, nothing) = (LastCopy::default(), Inventory::default());
+        let mut token = Inventory::default();
+        token.objects.insert("token".to_owned(), Object::default());
+        for (new, deletions) in [(&nothing, 0), (&token, 1)] {
+            last.attempt(&compare(None, &token, &nothing).writes, &token);
+            last.recover(new);
+            let writes = compare(Some(&last.inventory), &nothing, &token).writes;
+            assert_eq!(writes.len(), deletions);
+        }
+    }
 
     #[test]
     fn every_object_of_the_old_side_is_counted_once() {
