@@ -56,6 +56,7 @@ pub(crate) fn problems(
             found.extend(servers::problems(observed, health, servers));
             found.extend(members::failed(observed, servers));
             found.extend(takeover::missing_agents(observed));
+            found.extend(unusable_first_root(observed, unix_ms));
             found.extend(expiring_root(observed, unix_ms));
             let usage = observed.state_usage.as_ref();
             found.extend(usage.and_then(|usage| quota::problem(usage, observed.owner.is_some())));
@@ -149,6 +150,20 @@ fn expiring_certificates(observed: &ClusterObservations, unix_ms: u64) -> Vec<Pr
         )
     });
     files.collect()
+}
+
+fn unusable_first_root(observed: &ClusterObservations, unix_ms: u64) -> Option<Problem> {
+    let Validity { begins, ends } = observed.pending_root?;
+    if (begins..ends).contains(&seconds(unix_ms)) {
+        return None;
+    }
+    let (node, begins, ends) = (&observed.node, date(begins), date(ends));
+    let what = format!(
+        "The service mesh has no CA: the root certificate in the configuration of {node} is valid only from {begins} to {ends}."
+    );
+    let remedy = "Replace or remove root_cert and private_key in connect.ca_config of the servers, and restart them one at a time.";
+    let steps = vec![Step::manual(remedy)];
+    Some(Problem::new(Kind::MeshRootExpiry, Critical, what, steps))
 }
 
 fn expiring_root(observed: &ClusterObservations, unix_ms: u64) -> Option<Problem> {

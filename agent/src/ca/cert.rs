@@ -90,6 +90,11 @@ pub(super) fn create_root(
     let der = read_cert(&pem)?;
     let cert = parse(&der)?;
     let ms = |at: x509_parser::time::ASN1Time| u64::try_from(at.timestamp()).unwrap_or(0) * 1000;
+    if ms(cert.validity().not_before) > stamp.now_ms.saturating_add(DRIFT_MS) {
+        return Err(Error::Settings(
+            "RootCert: it is not valid yet: set it after its start date".to_owned(),
+        ));
+    }
     let (kind, bits) = key_type(&key);
     Ok(CaRoot {
         id: hex_with_colons(digest(&SHA1_FOR_LEGACY_USE_ONLY, &der).as_ref()),
@@ -108,7 +113,12 @@ pub(super) fn create_root(
     })
 }
 
-/// Validates a user-provided private key and root certificate, except for the expiry.
+/// Validity of the user-provided root certificate, if there is one.
+pub fn user_provided_validity(settings: &Settings) -> Option<Validity> {
+    validity_of(&read_cert(&settings.root_cert).ok()?).ok()
+}
+
+/// Validates a user-provided private key and root certificate, except for its dates.
 ///
 /// # Errors
 /// What is wrong with them.

@@ -232,11 +232,6 @@ fn rotate(
     cross_stamp: Stamp,
 ) -> Result<Vec<CaRoot>, Error> {
     let mut new = cert::create_root(settings, cluster_id, root_stamp)?;
-    if new.not_before_ms > root_stamp.now_ms.saturating_add(cert::DRIFT_MS) {
-        return Err(Error::Settings(
-            "RootCert: it is not valid yet: set it after its start date".to_owned(),
-        ));
-    }
     let mut old = rows(store);
     if let Some(known) = old.iter().find(|root| root.id == new.id && root.active) {
         // The user provides the certificate that is already active.

@@ -294,7 +294,7 @@ fn certificates_of_old_and_new_root_verify_during_a_rotation() {
 
 #[test]
 fn user_provided_root_signs() {
-    // Created with OpenSSL.
+    // Key, subject and extensions are from OpenSSL.
     let key = include_str!("tests/own-ca.key");
     let cert = include_str!("tests/own-ca.pem");
     let mut ca = TestCa::new(json!({}));
@@ -398,6 +398,8 @@ fn a_root_signs_only_while_it_is_valid() {
     let mut ca = TestCa::new(json!({}));
     let root = TestCa::new(json!({})).root();
     let config = json!({"PrivateKey": root.signing_key, "RootCert": root.root_cert});
+    let parsed = settings::read(config.as_object().unwrap(), "").unwrap();
+    assert!(initialize(&parsed, Uuid::from_u128(5), NOW - HOUR_MS, &ca.random).is_err());
     let early = ca.set(config, NOW - HOUR_MS).unwrap_err();
     assert!(early.to_string().contains("not valid yet"), "{early}");
 

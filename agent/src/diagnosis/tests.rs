@@ -383,3 +383,13 @@ fn an_expired_intermediate_certificate_is_a_problem() {
         "{found:?}"
     );
 }
+
+#[test]
+fn a_first_root_outside_its_validity_is_a_problem() {
+    for (begins, count) in [(NOW - 3 * DAY, 1), (NOW - DAY, 0), (NOW + DAY, 1)] {
+        let mut cluster = Cluster::of(3);
+        let ends = begins + 2 * DAY;
+        cluster.observed.pending_root = Some(Validity { begins, ends });
+        assert_eq!(cluster.problems().len(), count, "{begins}");
+    }
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::ca::user_provided_validity;
 use crate::leader::all_servers_support;
 use crate::leader::autopilot::ClusterHealth;
 use crate::local::SyncReport;
@@ -62,6 +63,8 @@ pub struct ClusterObservations {
     pub history: Vec<Arc<HistoryEntry>>,
     /// The root certificates of the service mesh, newest first.
     pub roots: Vec<Arc<CaRoot>>,
+    /// Validity of the root certificate in this agent's configuration, while the mesh has no CA.
+    pub pending_root: Option<Validity>,
     /// The files with the certificates that this agent presents.
     pub certificates: Vec<CertificateFile>,
     /// Validity period of this agent's certificate from `auto_encrypt`.
@@ -111,6 +114,7 @@ impl Node {
             node.any_server_status(&members),
             timeout(ASK_TIMEOUT, node.proxy_status()),
         );
+        let lacks_ca = matches!(&roots, Some(Answer::CaRoots(found)) if found.roots.is_empty());
         let mut observations = ClusterObservations {
             cluster_id: match cluster_id {
                 Some(Answer::ClusterId(id)) => id,
@@ -151,6 +155,9 @@ impl Node {
             observations.primary = config
                 .is_secondary()
                 .then(|| config.primary_datacenter.clone());
+            if lacks_ca && config.connect.enabled {
+                observations.pending_root = user_provided_validity(&config.connect.ca.settings);
+            }
             observations.datacenter.clone_from(&config.datacenter);
             observations.sync = node.visible_sync_report().await;
             observations.store_error = node.local().store_error();
