@@ -159,7 +159,8 @@ async fn create(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     let intentions = intentions(&flags, io)?;
     let client = flags.api.client(io)?;
-    for intention in intentions {
+    for mut intention in intentions {
+        strip_default_scope(&mut intention, io);
         let new = Intention::deserialize(&intention);
         let new = new.map_err(Failure::because("Error: invalid intention"))?;
         let prefix = format!("Error creating intention {:?}", new.summary());
@@ -197,6 +198,23 @@ async fn create(args: &[String], io: &mut Io<'_>) -> CommandResult {
         writeln!(io.out, "{action}: {}", new.summary())?;
     }
     Ok(0)
+}
+
+/// Removes the default partition and namespace from both names. The API does that in parameters, but not in a body.
+fn strip_default_scope(intention: &mut Value, io: &mut Io<'_>) {
+    for field in ["SourceName", "DestinationName"] {
+        let given = intention[field].as_str().unwrap_or_default().to_owned();
+        let parts: Vec<&str> = given.split('/').collect();
+        match parts[..] {
+            [_] => {}
+            ["" | "default", name] | ["" | "default", "" | "default", name] => {
+                intention[field] = name.into();
+            }
+            _ => io.warn(format!(
+                "Warning: only the namespace \"default\" exists, so all of {given:?} is taken as the name of a service"
+            )),
+        }
+    }
 }
 
 /// The intentions to create, in the API's JSON.

@@ -134,6 +134,14 @@ fn intentions_are_made_matched_checked_and_removed() {
 }
 
 #[test]
+fn an_intention_is_created_without_the_default_namespace() {
+    let create = |names: &str| ran(&format!("intention create -deny {names}"), &[(200, "{}")]);
+    let plain = create("* db");
+    assert_eq!(create("default/* default/default/db").bodies, plain.bodies);
+    assert!(create("team/web db").err.contains("only the namespace"));
+}
+
+#[test]
 fn rtt_is_what_the_coordinates_say() {
     let place = |node: &str, x: f64| {
         format!(

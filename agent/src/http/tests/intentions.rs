@@ -217,6 +217,8 @@ async fn a_source_of_a_peer_is_not_the_local_service_of_its_name() {
     assert_eq!(bench.get(&path).await.json()["Action"], "deny");
     bench.delete(&path).await;
     assert_eq!(bench.get(PATH).await.json()[0]["SourcePeer"], "east");
+    let path = format!("{PATH}/match?by=source&name=web");
+    assert_eq!(bench.get(&path).await.json()["web"], json!([]));
 }
 
 #[tokio::test]

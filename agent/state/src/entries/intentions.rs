@@ -248,9 +248,7 @@ pub(crate) fn with_sources(
 
 /// Intentions with this source, by descending precedence.
 pub fn of_source<'a>(all: &'a [Intention], name: &str) -> Vec<&'a Intention> {
-    all.iter()
-        .filter(|one| one.source == name || one.source == ANY)
-        .collect()
+    all.iter().filter(|one| one.is_from(name)).collect()
 }
 
 /// Intentions with this destination, by descending precedence.
