@@ -57,6 +57,15 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     let proxy = Registration::read(&client, &id, flags.node_name.as_deref()).await?;
     flags.log(io, &format!("service: {}", proxy.source_service()));
+    if let Some(kind) = flags.gateway.filter(|_| !on(flags.register)) {
+        let name = flags.service.as_deref().unwrap_or(&proxy.service);
+        if proxy.kind != kind.name() || !proxy.service.eq_ignore_ascii_case(name) {
+            io.warn(format!(
+                "Envoy gets the configuration of the {} {:?}, which -gateway and -service do not describe: correct them, or add -register.",
+                proxy.kind, proxy.service
+            ));
+        }
+    }
     let mut access_logs = proxy.proxy["AccessLogs"].clone();
     let problem = agent_xds::access_log_problem(&access_logs);
     if let Some(problem) =

@@ -280,3 +280,15 @@ fn what_the_agent_lacks_is_explained() {
         ran.err
     );
 }
+
+#[test]
+fn a_gateway_of_another_name_or_kind_is_warned_about() {
+    let warnings = |flags: &str| {
+        let gateway = answer(json!({"Kind": "ingress-gateway", "Service": "inner"}));
+        ran(&format!("{SIDECAR} {GRPC} -gateway {flags}"), &[gateway]).err
+    };
+    assert_eq!(warnings("ingress -service inner"), "");
+    for flags in ["ingress -service edge", "mesh"] {
+        assert!(warnings(flags).contains("ingress-gateway \"inner\""));
+    }
+}
