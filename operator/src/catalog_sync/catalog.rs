@@ -337,6 +337,41 @@ impl Transaction {
     }
 }
 
+/// A change of one instance's health, as a request for `/v1/catalog/`. Rate limits admit bad news in this form.
+#[derive(Debug)]
+pub struct HealthUpdate {
+    pub(super) operation: Operation,
+    /// Path of the PUT request.
+    pub path: &'static str,
+    /// Its body.
+    pub body: Value,
+}
+
+impl HealthUpdate {
+    /// None for an operation that needs a transaction.
+    pub(super) fn of(operation: Operation, node: &str) -> Option<Self> {
+        let (path, body) = match &operation {
+            Operation::SetCheck(_) => {
+                let check = operation.to_json(node)["Check"]["Check"].take();
+                (
+                    "/v1/catalog/register",
+                    json!({"Node": node, "SkipNodeUpdate": true, "Check": check}),
+                )
+            }
+            Operation::Deregister(id, _) => (
+                "/v1/catalog/deregister",
+                json!({"Node": node, "ServiceID": id}),
+            ),
+            _ => return None,
+        };
+        Some(Self {
+            operation,
+            path,
+            body,
+        })
+    }
+}
+
 /// The response to a [`Transaction`], with status 200 or 409.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

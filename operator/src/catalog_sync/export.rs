@@ -3,6 +3,7 @@
 //! It knows the instances that Kubernetes asks for and those that are registered, and keeps the
 //! difference up to date. So an event costs as much as its Service, whatever the size of the cluster.
 
+mod health;
 mod objects;
 mod removal;
 

@@ -305,3 +305,35 @@ fn a_refused_change_of_a_service_does_not_hold_up_its_endpoints() {
     assert_eq!((plan.writes.len(), plan.failures.len()), (1, 1));
     assert_eq!(plan.writes[0].kind, import::ObjectKind::EndpointSlice);
 }
+
+#[test]
+fn health_needs_no_transaction_and_bad_news_goes_first() {
+    let kubernetes = Kubernetes {
+        services: [(0, 0)].into(),
+        slices: [(0, (0, [(1, false), (2, true), (3, true)].into()))].into(),
+    };
+    let (mut catalog, mut sync) = (Catalog::default(), planner(OWNER, &kubernetes, KINDS.len()));
+    catalog.settle(&mut sync);
+    let changed = slice(0, &(0, [(1, true), (2, false), (4, true)].into()));
+    list(&mut sync, &settings(), "EndpointSlice", &[changed]);
+    assert!(matches!(sync.step(), Step::Write(_)));
+    let updates = sync.health_updates();
+    let sent: Vec<_> = updates
+        .iter()
+        .map(|it| (it.path, it.body["Check"]["Status"].as_str()))
+        .collect();
+    assert_eq!(
+        sent,
+        [
+            ("/v1/catalog/register", Some("critical")),
+            ("/v1/catalog/deregister", None),
+            ("/v1/catalog/register", Some("passing"))
+        ]
+    );
+    updates.iter().for_each(|it| sync.record_health(it));
+    assert!(sync.health_updates().is_empty());
+    // Only the new pod and its check are left.
+    catalog.log.clear();
+    catalog.settle(&mut sync);
+    assert_eq!(catalog.log.len(), 2);
+}

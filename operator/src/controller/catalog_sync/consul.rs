@@ -19,6 +19,8 @@ const READ_TIME_MAX: Duration = Duration::from_secs(30);
 const BODY_BYTES_MAX: usize = 48 << 20;
 /// Longest wait of a blocking query.
 const WAIT: &str = "20s";
+/// Reason for a request that a rate limit refused. It has changed nothing.
+pub(super) const RATE_LIMITED: &str = "RateLimited";
 
 /// A client of one agent, with a token.
 pub(super) enum Consul {
@@ -43,6 +45,13 @@ pub(super) fn escaped(name: &str) -> String {
 /// What Consul's refusal means for the sync.
 pub(super) fn refusal(text: &str) -> Blocker {
     let text = excerpt(text);
+    // A leader refuses with 503, which from a proxy means an unknown outcome.
+    if text.contains("rate limit exceeded") {
+        let message = format!(
+            "Consul refused a request: {text}. Raise the limit, or limit the client that uses it up"
+        );
+        return Blocker::waiting(RATE_LIMITED, message);
+    }
     match text.contains("Permission denied") || text.contains("ACL not found") {
         true => Blocker::stalled(
             "TokenRefused",

@@ -9,7 +9,7 @@ use kube::{Api, Resource, ResourceExt as _};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::consul::{Consul, refusal};
+use super::consul::{Consul, RATE_LIMITED, refusal};
 use super::heartbeat::Heartbeat;
 use super::report::Meter;
 use super::task::Task;
@@ -25,6 +25,8 @@ use crate::crd::{IngressAddress, ToConsul};
 /// Between two checks whether somebody else has changed the node, for example by a restore. A blocking
 /// query would return all instances after each of the sync's own writes.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
+/// Pause after a rate limit has refused a request. Bad news waits for at most this long.
+const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(500);
 
 struct Export<'a> {
     task: &'a Task,
@@ -132,12 +134,8 @@ impl Export<'_> {
         loop {
             if Instant::now() >= verify_at {
                 self.task.check_cluster().await?;
-                let is_unchanged = consul.node_indexes(node).await? == indexes;
+                self.unless_limited(self.verify(consul, &mut indexes).await)?;
                 verify_at = Instant::now() + VERIFY_INTERVAL;
-                match is_unchanged {
-                    true => locked(&self.planner).retry_refused(),
-                    false => locked(&self.planner).forget_catalog(),
-                }
             }
             let step = locked(&self.planner).step();
             if step != Step::Done {
@@ -154,16 +152,31 @@ impl Export<'_> {
                     continue;
                 }
                 Step::Write(transaction) => {
-                    self.transact(consul, transaction).await?;
-                    self.meter.set_blocker("Consul", None);
+                    if self
+                        .unless_limited(self.transact(consul, transaction).await)?
+                        .is_some()
+                    {
+                        self.meter.set_blocker("Consul", None);
+                    } else {
+                        let sent = self.unless_limited(self.write_health(consul).await)?;
+                        if sent.is_none_or(|count| count == 0) {
+                            tokio::time::sleep(RATE_LIMIT_PAUSE).await;
+                        }
+                    }
                     if let Some(heartbeat) = &mut heartbeat {
-                        heartbeat.renew(consul).await?;
+                        self.unless_limited(heartbeat.renew(consul).await)?;
                     }
                     continue;
                 }
                 Step::Done => {
                     if let Some(heartbeat) = &mut heartbeat {
-                        self.beat(consul, heartbeat).await?;
+                        if self
+                            .unless_limited(self.beat(consul, heartbeat).await)?
+                            .is_none()
+                        {
+                            tokio::time::sleep(RATE_LIMIT_PAUSE).await;
+                            continue;
+                        }
                         wake_at = wake_at.min(heartbeat.due);
                     }
                     *failures = 0;
@@ -175,6 +188,42 @@ impl Export<'_> {
             }
             let _ = timeout_at(wake_at, self.changed.notified()).await;
         }
+    }
+
+    /// Reports a refusal by a rate limit, and returns None for it. Connection, session and known catalog stay valid.
+    fn unless_limited<T>(&self, result: Result<T, Blocker>) -> Result<Option<T>, Blocker> {
+        match result {
+            Err(blocker) if blocker.reason == RATE_LIMITED => {
+                self.meter.set_blocker("Consul", Some(blocker));
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    /// Reads the node again if its indexes have changed, and lets refused changes be retried.
+    async fn verify(&self, consul: &Consul, indexes: &mut [u64; 2]) -> Result<(), Blocker> {
+        let node = &self.settings.node_name;
+        let current = consul.node_indexes(node).await?;
+        if current != *indexes {
+            let registered = consul.read_node(node).await?;
+            locked(&self.planner).observe(registered);
+            *indexes = current;
+        }
+        locked(&self.planner).retry_refused();
+        Ok(())
+    }
+
+    /// Sends changes of health one by one. Returns their number.
+    async fn write_health(&self, consul: &Consul) -> Result<usize, Blocker> {
+        let updates = locked(&self.planner).health_updates();
+        for update in &updates {
+            self.task.worker.shared.check_leadership()?;
+            self.meter.writes.inc();
+            consul.put(update.path, &update.body).await?;
+            locked(&self.planner).record_health(update);
+        }
+        Ok(updates.len())
     }
 
     /// Keeps the node healthy. Only a sync that is up to date may begin a session.
