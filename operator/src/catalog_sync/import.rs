@@ -28,6 +28,20 @@ pub struct CatalogService {
     pub tags: Vec<String>,
     /// Its instances. Only ClusterIP Services need them.
     pub backends: Vec<Backend>,
+    /// How much of it the token may read.
+    pub visibility: Visibility,
+}
+
+/// How much of a service the ACLs show.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Visibility {
+    /// All of it.
+    #[default]
+    Full,
+    /// Instances on some nodes are hidden.
+    Partial,
+    /// It exists, but its tags and instances are unknown.
+    Hidden,
 }
 
 /// An instance, read from an entry of `/v1/health/service/NAME`.
@@ -176,10 +190,30 @@ impl Planner {
 
     /// Whether a service of the catalog is to become a Service.
     pub fn selects(&self, name: &str, tags: &[String]) -> bool {
-        let ToKubernetes { services, tag, .. } = &self.settings;
-        (services.is_empty() || services.iter().any(|one| one.eq_ignore_ascii_case(name)))
-            && tag.as_ref().is_none_or(|tag| tags.contains(tag))
+        self.selects_name(name)
+            && self
+                .settings
+                .tag
+                .as_ref()
+                .is_none_or(|tag| tags.contains(tag))
             && self.own_tag.as_ref().is_none_or(|tag| !tags.contains(tag))
+    }
+
+    fn selects_name(&self, name: &str) -> bool {
+        let services = &self.settings.services;
+        services.is_empty() || services.iter().any(|one| one.eq_ignore_ascii_case(name))
+    }
+
+    /// The selected names, in lower case, for which this sync has a Service.
+    pub fn sources(&self, services: &BTreeMap<Key, LiveService>) -> BTreeSet<String> {
+        let prefix = self.settings.prefix.as_deref().unwrap_or_default();
+        services
+            .iter()
+            .filter(|(_, live)| self.may_change(live))
+            .filter_map(|(key, _)| key.name.strip_prefix(prefix))
+            .filter(|name| !name.is_empty() && self.selects_name(name))
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Whether a Service can be named after a service of the catalog.
@@ -208,10 +242,9 @@ impl Planner {
         let mut plan = Plan::default();
         let mut own = services.values().filter(|it| self.may_change(it)).count();
         let (mut kept_services, mut kept_slices) = (BTreeSet::new(), BTreeSet::new());
-        for (source, entry) in catalog
-            .iter()
-            .filter(|(name, it)| self.selects(name, &it.tags))
-        {
+        for (source, entry) in catalog.iter().filter(|(name, it)| {
+            it.visibility == Visibility::Hidden || self.selects(name, &it.tags)
+        }) {
             let name = self.name(source);
             // Consul does not tell names apart by case.
             if kept_services.contains(&name) {
@@ -222,13 +255,30 @@ impl Planner {
                 plan.failures.insert(Failure { subject, message });
             };
             let live = services.get(&Key::new(&self.namespace, &name));
-            // Consul lists the name but hides its instances from a token that may not read their nodes.
-            if self.needs_backends() && entry.backends.is_empty() && self.has_usable_name(source) {
-                fail("no instance is visible, so its Service stays as it is: give the token node_prefix \"\" { policy = \"read\" }".to_owned());
+            let hidden = if entry.visibility == Visibility::Hidden {
+                Some(
+                    "the token may not read it, so its Service stays as it is: give the token service_prefix \"\" { policy = \"read\" }, or delete the Service",
+                )
+            } else if self.needs_backends()
+                && entry.backends.is_empty()
+                && self.has_usable_name(source)
+            {
+                // Consul lists the name but hides its instances from a token that may not read their nodes.
+                Some(
+                    "no instance is visible, so its Service stays as it is: give the token node_prefix \"\" { policy = \"read\" }",
+                )
+            } else {
+                None
+            };
+            if let Some(message) = hidden {
+                fail(message.to_owned());
                 let own = slices.iter().filter(|(_, slice)| slice.service == name);
                 kept_slices.extend(own.map(|(key, _)| key.name.clone()));
                 kept_services.insert(name);
                 continue;
+            }
+            if entry.visibility == Visibility::Partial {
+                fail("instances on nodes that the token may not read are left out: give it node_prefix \"\" { policy = \"read\" }".to_owned());
             }
             let content = match self.service(&name, source, entry, live) {
                 Ok(content) => content,

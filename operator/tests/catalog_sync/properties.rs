@@ -337,3 +337,23 @@ fn health_needs_no_transaction_and_bad_news_goes_first() {
     catalog.settle(&mut sync);
     assert_eq!(catalog.log.len(), 2);
 }
+
+#[test]
+fn a_service_that_acls_hide_is_kept_and_reported() {
+    for kind in ["ClusterIP", "ExternalName"] {
+        let spec = typed(&json!({"toKubernetes": {"serviceType": kind, "tag": "vm"}}));
+        let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
+        let mut db = catalog_service(vec!["vm".to_owned()], &["10.0.0.1 80 passing".to_owned()]);
+        let mut namespace = Namespace::default();
+        namespace.settle(&planner, &[("db".to_owned(), db.clone())].into());
+        db.visibility = import::Visibility::Partial;
+        let hidden = import::CatalogService {
+            visibility: import::Visibility::Hidden,
+            ..Default::default()
+        };
+        for service in [db, hidden] {
+            let plan = namespace.plan(&planner, &[("db".to_owned(), service)].into());
+            assert_eq!((plan.writes.len(), plan.failures.len()), (0, 1), "{kind}");
+        }
+    }
+}

@@ -319,5 +319,6 @@ pub(crate) fn catalog_service(tags: Vec<String>, instances: &[String]) -> Catalo
     CatalogService {
         tags,
         backends: instances.iter().map(backend).collect(),
+        ..CatalogService::default()
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct Reply {
     pub(super) status: StatusCode,
     /// `X-Consul-Index`, or 0.
     pub(super) index: u64,
+    /// Whether ACLs have hidden a part of the result.
+    pub(super) is_filtered: bool,
     pub(super) body: Bytes,
 }
 
@@ -135,6 +137,7 @@ impl Consul {
         Ok(Reply {
             status,
             index: index.unwrap_or(0),
+            is_filtered: headers.contains_key("x-consul-results-filtered-by-acls"),
             body,
         })
     }

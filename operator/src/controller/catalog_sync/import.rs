@@ -2,7 +2,7 @@
 
 mod catalog;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt::Debug;
 use std::sync::Mutex;
@@ -115,6 +115,11 @@ impl Import<'_> {
         let (mut catalog, mut checked) = (Catalog::default(), Instant::now());
         loop {
             catalog.advance(&consul, &self.planner).await?;
+            let mut services = catalog.services.clone();
+            if catalog.is_filtered {
+                let sources = self.sources()?;
+                services.extend(catalog.find_hidden(&consul, &sources).await?);
+            }
             if checked.elapsed() >= RETRY_INTERVAL {
                 self.task.check_cluster().await?;
                 checked = Instant::now();
@@ -122,11 +127,23 @@ impl Import<'_> {
             *failures = 0;
             self.meter.set_blocker("Consul", None);
             let mut shared = locked(&self.catalog);
-            if shared.as_ref() != Some(&catalog.services) {
-                *shared = Some(catalog.services.clone());
+            if shared.as_ref() != Some(&services) {
+                *shared = Some(services);
                 self.changed.notify_one();
             }
         }
+    }
+
+    /// The services of the catalog for which the sync has a Service.
+    fn sources(&self) -> Result<BTreeSet<String>, Blocker> {
+        let services = locked(&self.services);
+        let sources = services.as_ref().map(|all| self.planner.sources(all));
+        sources.ok_or_else(|| {
+            Blocker::waiting(
+                "KubernetesUnavailable",
+                "the list of Services is incomplete",
+            )
+        })
     }
 
     /// None while a list is incomplete.

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
 use super::super::consul::{Consul, Reply, escaped};
 use crate::catalog_sync::Blocker;
-use crate::catalog_sync::import::{Backend, CatalogService, Planner};
+use crate::catalog_sync::import::{Backend, CatalogService, Planner, Visibility};
 
 const NAMES: &str = "/v1/catalog/services";
 const CRITICAL: &str = "/v1/health/state/critical";
@@ -28,6 +29,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(super) struct Catalog {
     pub(super) services: BTreeMap<String, CatalogService>,
+    /// Whether ACLs hide any service.
+    pub(super) is_filtered: bool,
+    /// All visible services, in lower case.
+    names: BTreeSet<String>,
     names_index: u64,
     critical_index: u64,
     critical: BTreeSet<CriticalCheck>,
@@ -81,14 +86,39 @@ impl Catalog {
             stale.retain(|name| planner.has_usable_name(name));
             let read = futures::stream::iter(stale).map(|name| backends(consul, name));
             let read: Vec<_> = read.buffer_unordered(CONCURRENCY).try_collect().await?;
-            for (name, backends) in read {
-                self.services
-                    .entry(name)
-                    .and_modify(|service| service.backends = backends);
+            for (name, backends, visibility) in read {
+                self.services.entry(name).and_modify(|service| {
+                    service.backends = backends;
+                    service.visibility = visibility;
+                });
             }
         }
         self.pause = (began.elapsed() * 3).max(PAUSE_MIN);
         Ok(())
+    }
+
+    /// The services among `sources` that are missing from the list only because ACLs hide them.
+    pub(super) async fn find_hidden(
+        &mut self,
+        consul: &Consul,
+        sources: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, CatalogService>, Blocker> {
+        let (mut hidden, began) = (BTreeMap::new(), Instant::now());
+        for name in sources.difference(&self.names) {
+            let path = format!("/v1/catalog/service/{}", escaped(name));
+            let reply = consul.get(&path).await?;
+            // The token may have got its permission back since the list was read.
+            let instances: Option<Vec<IgnoredAny>> = reply.json()?;
+            if reply.is_filtered || instances.is_some_and(|all| !all.is_empty()) {
+                let service = CatalogService {
+                    visibility: Visibility::Hidden,
+                    ..CatalogService::default()
+                };
+                hidden.insert(name.clone(), service);
+            }
+        }
+        self.pause += began.elapsed() * 3;
+        Ok(hidden)
     }
 
     /// Returns the services whose instances may have changed. The index does not tell which, so all.
@@ -97,9 +127,6 @@ impl Catalog {
         reply: &Reply,
         planner: &Planner,
     ) -> Result<BTreeSet<String>, Blocker> {
-        if reply.index == self.names_index && reply.index != 0 {
-            return Ok(BTreeSet::new());
-        }
         let names: BTreeMap<String, Option<Vec<String>>> = reply.json()?;
         // Consul hides what a token may not read. Taken at its word, that would delete all Services.
         if names.is_empty() {
@@ -108,13 +135,21 @@ impl Catalog {
                 "the catalog shows no service at all, not even \"consul\": use a token with service_prefix \"\" { policy = \"read\" }",
             ));
         }
+        self.is_filtered = reply.is_filtered;
+        // A change of the token's permissions changes the list, but not its index.
+        let visible: BTreeSet<String> =
+            names.keys().map(|name| name.to_ascii_lowercase()).collect();
+        if reply.index == self.names_index && reply.index != 0 && visible == self.names {
+            return Ok(BTreeSet::new());
+        }
+        self.names = visible;
         let all = names
             .into_iter()
             .map(|(name, tags)| (name, tags.unwrap_or_default()));
         let selected = all.filter(|(name, tags)| planner.selects(name, tags));
         let service = |tags: Vec<String>| CatalogService {
             tags,
-            backends: Vec::new(),
+            ..CatalogService::default()
         };
         self.services = selected.map(|(name, tags)| (name, service(tags))).collect();
         self.names_index = reply.index;
@@ -137,9 +172,21 @@ impl Catalog {
     }
 }
 
-async fn backends(consul: &Consul, name: String) -> Result<(String, Vec<Backend>), Blocker> {
+async fn backends(
+    consul: &Consul,
+    name: String,
+) -> Result<(String, Vec<Backend>, Visibility), Blocker> {
     let reply = consul
         .get(&format!("/v1/health/service/{}", escaped(&name)))
         .await?;
-    Ok((name, reply.json::<Option<_>>()?.unwrap_or_default()))
+    let visibility = if reply.is_filtered {
+        Visibility::Partial
+    } else {
+        Visibility::Full
+    };
+    Ok((
+        name,
+        reply.json::<Option<_>>()?.unwrap_or_default(),
+        visibility,
+    ))
 }
