@@ -73,10 +73,17 @@ impl Task {
         Ok((connect_external(external, &credentials)?, false))
     }
 
-    /// Checks that the cluster may still be written to.
-    pub(super) async fn check_cluster(&self) -> Result<(), Blocker> {
+    /// Checks that the cluster may still be written to, and that its Secrets hold the credentials in use.
+    pub(super) async fn check_cluster(&self, used: Option<&Credentials>) -> Result<(), Blocker> {
         match &self.spec.external {
-            Some(_) => Ok(()),
+            Some(external) => match self.read_credentials(external).await {
+                Ok(current) if used != Some(&current) => Err(Blocker::waiting(
+                    "Syncing",
+                    "a Secret of spec.external has changed",
+                )),
+                // A Secret that cannot be read does not end a connection that works.
+                _ => Ok(()),
+            },
             None => self.serving_cluster().await.map(drop),
         }
     }

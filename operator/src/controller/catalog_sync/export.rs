@@ -126,6 +126,7 @@ impl Export<'_> {
     /// transaction share the next.
     async fn write(&self, consul: &Consul, failures: &mut u32) -> Result<Infallible, Blocker> {
         let node = &self.settings.node_name;
+        let credentials = locked(&self.task.credentials).clone();
         let mut heartbeat = self
             .settings
             .fail_after_seconds
@@ -133,7 +134,7 @@ impl Export<'_> {
         let (mut indexes, mut verify_at) = ([0; 2], Instant::now() + VERIFY_INTERVAL);
         loop {
             if Instant::now() >= verify_at {
-                self.task.check_cluster().await?;
+                self.task.check_cluster(credentials.as_ref()).await?;
                 self.unless_limited(self.verify(consul, &mut indexes).await)?;
                 verify_at = Instant::now() + VERIFY_INTERVAL;
             }

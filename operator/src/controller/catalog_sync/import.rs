@@ -112,6 +112,7 @@ impl Import<'_> {
 
     async fn read_catalog(&self, owner: &str, failures: &mut u32) -> Result<Infallible, Blocker> {
         let consul = self.task.connect(owner).await?;
+        let credentials = locked(&self.task.credentials).clone();
         let (mut catalog, mut checked) = (Catalog::default(), Instant::now());
         loop {
             catalog.advance(&consul, &self.planner).await?;
@@ -121,7 +122,7 @@ impl Import<'_> {
                 services.extend(catalog.find_hidden(&consul, &sources).await?);
             }
             if checked.elapsed() >= RETRY_INTERVAL {
-                self.task.check_cluster().await?;
+                self.task.check_cluster(credentials.as_ref()).await?;
                 checked = Instant::now();
             }
             *failures = 0;
