@@ -24,7 +24,9 @@ pub(crate) use decide::{
 pub use declared::ObjectKind;
 pub(crate) use declared::{Declared, FINALIZER};
 pub(crate) use requests::{Answer, Request, answer_to_read, answer_to_write};
-pub(crate) use token::{is_owned, renewal_time, secret};
+pub(crate) use token::{
+    TOKEN_RECORD, is_owned, is_restored, recorded_accessor, renewal_time, secret, token_record,
+};
 pub(crate) use verdict::{Verdict, conditions, pause};
 
 #[cfg(test)]

@@ -12,6 +12,9 @@ use serde_json::Value;
 use super::{Declared, ObjectKind};
 use crate::names;
 
+/// Annotation of a `ConsulACLToken`: `ACCESSOR:HASH` of its token. Unlike the status, it survives a restore by Velero.
+pub(crate) const TOKEN_RECORD: &str = "consulcluster.dev/token";
+
 /// When a token is replaced: when a third of its time is left. None if it does not expire.
 pub(crate) fn renewal_time(token: &Value) -> Option<Timestamp> {
     let time = |name: &str| token.get(name)?.as_str()?.parse::<Timestamp>().ok();
@@ -58,4 +61,45 @@ pub(crate) fn secret(declared: &Declared, token: &Value) -> Secret {
 pub(crate) fn is_owned(secret: &Secret, declared: &Declared) -> bool {
     let mut owners = secret.owner_references().iter();
     owners.any(|owner| owner.uid == declared.uid)
+}
+
+/// The value of [`TOKEN_RECORD`] for a token that was read from Consul.
+pub(crate) fn token_record(declared: &Declared, token: &Value) -> String {
+    let text = |name: &str| token[name].as_str().unwrap_or_default();
+    record(declared, text("AccessorID"), text("SecretID"))
+}
+
+/// The accessor ID in a value of [`TOKEN_RECORD`], if it is safe in a path.
+pub(crate) fn recorded_accessor(recorded: &str) -> Option<&str> {
+    let (id, _) = recorded.split_once(':')?;
+    (id.len() == 36 && id.chars().all(|c| c.is_ascii_hexdigit() || c == '-')).then_some(id)
+}
+
+/// Whether a Secret holds the recorded token and has lost its owner, as in a restore by Velero.
+pub(crate) fn is_restored(secret: &Secret, declared: &Declared, recorded: &str) -> bool {
+    let text = |key: &str| {
+        let value = secret.data.as_ref().and_then(|data| data.get(key));
+        value
+            .map(|value| String::from_utf8_lossy(&value.0).into_owned())
+            .unwrap_or_default()
+    };
+    secret.owner_references().is_empty()
+        && record(declared, &text("accessor"), &text("token")) == recorded
+}
+
+/// Only a holder of the secret ID can compute the hash. A copy of the resource with another name or TTL has another one.
+fn record(declared: &Declared, accessor_id: &str, secret_id: &str) -> String {
+    let ttl = declared
+        .content
+        .expiration_ttl
+        .as_deref()
+        .unwrap_or_default();
+    let input = format!("{} {ttl} {secret_id}", declared.resource);
+    let digest = ring::digest::digest(&ring::digest::SHA256, input.as_bytes());
+    let hash: String = digest
+        .as_ref()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    format!("{accessor_id}:{hash}")
 }

@@ -251,6 +251,34 @@ async fn policies_roles_and_tokens_work_together() {
     assert_eq!(scene.read(&path), Value::Null);
 }
 
+#[tokio::test]
+async fn a_restored_token_resource_keeps_its_token_and_a_copy_gets_another() {
+    let kind = ObjectKind::Token;
+    let scene = Scene::with(json!({"servers": 1})).await;
+    scene.make(kind, "app", json!({}));
+    let id = scene.look(kind, "app").await["consulID"].clone();
+    let annotations = scene.get(kind, "app")["metadata"]["annotations"].clone();
+    // Velero drops UIDs, owners and the status.
+    scene.platform.world().edit("secrets", "app")["metadata"]["ownerReferences"] = json!([]);
+    for name in ["app", "copy"] {
+        scene.make(kind, name, json!({}));
+        scene.platform.world().edit(plural(kind), name)["metadata"]["annotations"] =
+            annotations.clone();
+        let status = scene.look(kind, name).await;
+        assert_eq!(synced(&status).0, "True Synced");
+        assert_eq!(status["consulID"] == id, name == "app");
+        let secret = scene.platform.world().get("secrets", name).unwrap().clone();
+        assert_eq!(
+            secret["metadata"]["ownerReferences"][0]["uid"],
+            scene.get(kind, name)["metadata"]["uid"]
+        );
+    }
+    scene.delete(kind, "app");
+    scene.look(kind, "app").await;
+    let path = format!("/v1/acl/token/{}", id.as_str().unwrap());
+    assert!(scene.read(&path).is_null());
+}
+
 /// A role refers to its policies by their IDs. Its own index does not change with them.
 #[tokio::test]
 async fn a_role_gets_back_a_policy_that_was_deleted() {

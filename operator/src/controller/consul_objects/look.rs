@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use super::super::{publish, removal};
 use super::{ObjectKind, Worker};
 use crate::consul_objects::{
-    Answer, Decision, Declared, FINALIZER, Request, Verdict, answer_to_read, answer_to_write,
-    conditions, decide, handover, is_owned, is_to_delete, owns, pause, ready_cluster, remains,
-    renewal_time, secret,
+    Answer, Decision, Declared, FINALIZER, Request, TOKEN_RECORD, Verdict, answer_to_read,
+    answer_to_write, conditions, decide, handover, is_owned, is_restored, is_to_delete, owns,
+    pause, ready_cluster, recorded_accessor, remains, renewal_time, secret, token_record,
 };
 use crate::crd::{ConsulCluster, ConsulObjectStatus, DeletionPolicy, condition};
 use crate::driver::kube::agents::Connection;
@@ -156,6 +156,7 @@ impl<'a> Look<'a> {
         let namespace = &self.declared.namespace;
         let connection = self.worker.connection(namespace, cluster).await?;
         let claims = self.worker.claims(kind, namespace).await?;
+        self.recover_token(&connection).await?;
         let id = self.status.consul_id.as_deref();
         let mut found = self.find(&connection, id).await?;
         if self.is_due(found.as_ref()) {
@@ -202,6 +203,7 @@ impl<'a> Look<'a> {
         if kind == ObjectKind::Token {
             self.renewal = renewal_time(&found);
             self.store_secret(stored_secret, &found).await?;
+            self.record_token(&found).await?;
         }
         Ok(())
     }
@@ -239,6 +241,55 @@ impl<'a> Look<'a> {
             }
         }
         self.set_finalizer(false).await?;
+        Ok(())
+    }
+
+    /// The annotation [`TOKEN_RECORD`], or an empty string.
+    fn recorded(&self) -> &str {
+        self.object
+            .annotations()
+            .get(TOKEN_RECORD)
+            .map_or("", String::as_str)
+    }
+
+    /// Gives a resource that was restored without its status its token back.
+    async fn recover_token(&mut self, connection: &Connection) -> Result<(), Halt> {
+        if self.declared.kind != ObjectKind::Token || self.status.consul_id.is_some() {
+            return Ok(());
+        }
+        let id = recorded_accessor(self.recorded()).map(str::to_owned);
+        let found = self.find(connection, id.as_deref()).await?;
+        if found.is_some_and(|token| token_record(&self.declared, &token) == self.recorded()) {
+            self.status.consul_id = id;
+            self.status.applied_generation = Some(0);
+            self.declared.status = self.status.clone();
+        }
+        Ok(())
+    }
+
+    /// Writes the annotation [`TOKEN_RECORD`]. The token works without it, so a refusal is only logged.
+    async fn record_token(&mut self, token: &Value) -> Result<(), Error> {
+        let record = token_record(&self.declared, token);
+        if record == self.recorded() {
+            return Ok(());
+        }
+        self.worker.shared.check_leadership()?;
+        let patch = json!({"metadata": {
+            "resourceVersion": self.object.metadata.resource_version,
+            "annotations": {TOKEN_RECORD: record},
+        }});
+        let (namespace, resource) = (&self.declared.namespace, &self.declared.resource);
+        let patched = self
+            .api
+            .patch(resource, &patch_params(), &Patch::Merge(&patch))
+            .await;
+        match patched.map_err(Error::from) {
+            Ok(object) => self.object = object,
+            Err(error) if error.refusal().is_some() => {
+                tracing::warn!(namespace, resource, %error, "cannot record the token");
+            }
+            Err(error) => return Err(error),
+        }
         Ok(())
     }
 
@@ -335,7 +386,10 @@ impl<'a> Look<'a> {
             return Ok(None);
         };
         match self.secrets().get_opt(name).await? {
-            Some(secret) if !is_owned(&secret, &self.declared) => {
+            Some(secret)
+                if !is_owned(&secret, &self.declared)
+                    && !is_restored(&secret, &self.declared, self.recorded()) =>
+            {
                 let kind = ObjectKind::Token.resource().kind;
                 let mut owners = secret.owner_references().iter();
                 if owners.any(|owner| owner.kind == kind && owner.name == self.declared.resource) {
@@ -361,16 +415,20 @@ impl<'a> Look<'a> {
             self.secrets().create(&post_params(), &wanted).await?;
             return Ok(());
         };
+        let has_owner = is_owned(&stored, &self.declared);
         let live = stored.data.unwrap_or_default();
         let mut data = wanted.data.iter().flatten();
-        if data.all(|(key, value)| live.get(key) == Some(value)) {
+        if has_owner && data.all(|(key, value)| live.get(key) == Some(value)) {
             return Ok(());
         }
         self.worker.shared.check_leadership()?;
-        let patch = json!({
+        let mut patch = json!({
             "metadata": {"uid": stored.metadata.uid, "resourceVersion": stored.metadata.resource_version},
             "data": wanted.data,
         });
+        if !has_owner {
+            patch["metadata"]["ownerReferences"] = json!(wanted.metadata.owner_references);
+        }
         let secrets = self.secrets();
         secrets
             .patch(&name, &patch_params(), &Patch::Merge(&patch))
