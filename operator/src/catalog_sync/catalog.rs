@@ -29,6 +29,8 @@ pub struct Registered {
     pub(super) instances: BTreeMap<Arc<str>, Entry>,
     /// The session that the heartbeat check names, and whether it passes.
     pub(super) heartbeat: Option<(String, bool)>,
+    /// Whether ACLs are known to hide further instances.
+    pub is_filtered: bool,
 }
 
 /// A node of the catalog.
@@ -164,7 +166,7 @@ impl Registered {
         Ok(Self {
             node: rows.node,
             instances,
-            heartbeat: None,
+            ..Self::default()
         })
     }
 

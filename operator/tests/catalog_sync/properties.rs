@@ -357,3 +357,17 @@ fn a_service_that_acls_hide_is_kept_and_reported() {
         }
     }
 }
+
+#[test]
+fn a_removal_keeps_a_node_with_hidden_instances() {
+    for is_filtered in [false, true] {
+        let mut catalog = Catalog::default();
+        catalog.settle(&mut planner(OWNER, &Kubernetes::default(), KINDS.len()));
+        let mut registered = catalog.read();
+        registered.is_filtered = is_filtered;
+        for transaction in removal(&registered, OWNER) {
+            catalog.transact(&transaction);
+        }
+        assert_eq!(catalog.node.is_object(), is_filtered);
+    }
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::catalog_sync::catalog::{OPERATIONS_MAX, Operation, Registered, Transaction};
 
-/// The transactions that remove what a sync has registered. The node stays if others have instances on
+/// The transactions that remove what a sync has registered. The node stays if others may have instances on
 /// it.
 pub fn removal(registered: &Registered, owner: &str) -> Vec<Transaction> {
     let node = registered.node.as_ref();
@@ -16,9 +16,10 @@ pub fn removal(registered: &Registered, owner: &str) -> Vec<Transaction> {
     let own: Vec<_> = own
         .map(|(id, entry)| Operation::Deregister(Arc::clone(id), entry.service.clone()))
         .collect();
-    let operations = match own.len() == registered.instances.len() {
-        true => vec![Operation::DeleteNode],
-        false => [own, vec![Operation::DeleteHeartbeat]].concat(),
+    let operations = if own.len() == registered.instances.len() && !registered.is_filtered {
+        vec![Operation::DeleteNode]
+    } else {
+        [own, vec![Operation::DeleteHeartbeat]].concat()
     };
     let transaction = |chunk: &[Operation]| {
         let mut transaction = Transaction::on(node);

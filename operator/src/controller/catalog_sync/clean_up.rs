@@ -7,7 +7,7 @@ use kube::{Api, Resource as _, ResourceExt as _};
 use super::super::publish;
 use super::super::removal::is_crd_deleted;
 use super::connect::SECRET_MISSING;
-use super::consul::{Consul, refusal};
+use super::consul::{Consul, escaped, refusal};
 use super::locked;
 use super::task::Task;
 use crate::catalog_sync::Blocker;
@@ -45,13 +45,7 @@ impl Task {
                     "a Secret of spec.external is gone, so the instances stay: deregister the node {:?} in Consul",
                     status.node_name.unwrap_or_default()
                 );
-                tracing::warn!(sync = %self.key, "{note}");
-                let event = ClusterEvent {
-                    reason: "InstancesLeft",
-                    note,
-                    warning: true,
-                };
-                publish(&self.worker.recorder, &self.reference, &event).await;
+                self.report_left(note).await;
             }
             Err(blocker) => {
                 let message = format!(
@@ -62,6 +56,16 @@ impl Task {
             }
         }
         self.set_finalizer(false).await
+    }
+
+    async fn report_left(&self, note: String) {
+        tracing::warn!(sync = %self.key, "{note}");
+        let event = ClusterEvent {
+            reason: "InstancesLeft",
+            note,
+            warning: true,
+        };
+        publish(&self.worker.recorder, &self.reference, &event).await;
     }
 
     /// Removes the instances on a node, and the token. `recorded` is the identity in the status, which
@@ -100,12 +104,20 @@ impl Task {
         node: &str,
         owner: &str,
     ) -> Result<(), Blocker> {
-        let registered = consul.read_node(node).await?;
+        let mut registered = consul.read_node(node).await?;
+        // Otherwise the token is a management token.
+        if self.spec.external.is_some() {
+            let path = format!("/v1/catalog/node/{}", escaped(node));
+            registered.is_filtered = consul.get(&path).await?.is_filtered;
+        }
         for transaction in removal(&registered, owner) {
             self.worker.shared.check_leadership()?;
             if let Some(reason) = consul.transact(&transaction).await?.first_error() {
                 return Err(refusal(reason));
             }
+        }
+        if registered.is_filtered {
+            self.report_left(format!("instances that the token may not read stay on the node {node:?}: deregister it in Consul unless others use it")).await;
         }
         tracing::info!(sync = %self.key, node, "removed the instances from the catalog");
         Ok(())
