@@ -386,7 +386,8 @@ impl Planner {
             rest.is_empty()
                 || ["-server", "-client", "-dns"]
                     .iter()
-                    .any(|it| rest.starts_with(it))
+                    .filter_map(|role| rest.strip_prefix(*role))
+                    .any(|end| end.is_empty() || end.starts_with('-'))
         };
         if rest.is_some_and(is_reserved) {
             return Err(format!(

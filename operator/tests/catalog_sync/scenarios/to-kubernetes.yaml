@@ -122,7 +122,7 @@ expect:
 ---
 fact: The names of the cluster's own Services stay free.
 spec: {cluster: c, toKubernetes: {}}
-catalog: {c-dns: {}, c-server-3: {}, cart: {}}
+catalog: {c-dns: {}, c-server-3: {}, c-serverless: {}, cart: {}}
 expect:
-  services: [cart cart.service.consul]
+  services: [c-serverless c-serverless.service.consul, cart cart.service.consul]
   failures: [needs the name c-dns, needs the name c-server-3]
