@@ -59,16 +59,26 @@ pub(super) fn own_issuer(tls: &TlsInterface) -> Option<Trusted> {
 /// The earliest end among the certificates of a chain up to the first one with a trusted issuer; `None` without such an issuer.
 pub(super) fn chain_ends(tls: &TlsInterface, chain: &[CertificateDer<'_>]) -> Option<i64> {
     let trusted = load(tls).ok()?;
+    let chain: Vec<_> = chain
+        .iter()
+        .flat_map(|one| parse_x509_certificate(one))
+        .map(|(_, parsed)| parsed)
+        .collect();
+    let (mut current, intermediates) = chain.split_first()?;
     let mut ends = i64::MAX;
-    for certificate in chain {
-        let (_, parsed) = parse_x509_certificate(certificate).ok()?;
-        ends = ends.min(parsed.validity().not_after.timestamp());
+    for _ in &chain {
+        ends = ends.min(current.validity().not_after.timestamp());
         let mut issuers = trusted
             .iter()
             .flat_map(|one| parse_x509_certificate(&one.certificate));
-        if issuers.any(|(_, issuer)| names_issuer(&parsed, &issuer)) {
+        if issuers.any(|(_, issuer)| names_issuer(current, &issuer)) {
             return Some(ends);
         }
+        // A file may have an expired intermediate beside its renewal.
+        current = intermediates
+            .iter()
+            .filter(|one| names_issuer(current, one))
+            .max_by_key(|one| one.validity().not_after.timestamp())?;
     }
     None
 }

@@ -8,7 +8,7 @@ use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 use x509_parser::parse_x509_certificate;
 use x509_parser::time::ASN1Time;
 
-use super::authorities::{Verifier, own_issuer};
+use super::authorities::{Verifier, chain_ends, own_issuer};
 use super::expiry::{ROTATE_CA, date};
 use crate::config;
 use agent_client::tls::{crypto_provider, files};
@@ -28,8 +28,8 @@ pub enum Defect {
     /// Its CA in this file has expired.
     #[error("agents refuse each other, because their CA in {} has expired: {}", .0.display(), ROTATE_CA)]
     ExpiredCa(PathBuf),
-    /// The certificate in this file has expired.
-    #[error("agents refuse the certificate {}, because it has expired: renew it", .0.display())]
+    /// The certificate in this file has expired, or an intermediate one that it needs.
+    #[error("agents refuse the certificate {}, because it or its intermediate has expired: renew it", .0.display())]
     Expired(PathBuf),
     /// The certificate in this file is not valid before this date.
     #[error("agents refuse the certificate {} before {}: install it then, or correct the clock of this machine or of the issuer", .0.display(), .1)]
@@ -55,7 +55,7 @@ pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> O
     let chain = files::certificates(path).ok()?;
     let (leaf, intermediates) = chain.split_first()?;
     let (_, own) = parse_x509_certificate(leaf).ok()?;
-    if own.validity().not_after.timestamp() < now {
+    if chain_ends(rpc, &chain).unwrap_or(own.validity().not_after.timestamp()) < now {
         return Some(Defect::Expired(path.clone()));
     }
     let begins = own.validity().not_before.timestamp();

@@ -210,11 +210,21 @@ fn a_certificate_ends_with_the_intermediate_that_it_needs() {
         key: key.serialize_pem(),
     };
     files.issue(&intermediate, "server", "chained");
-    for (name, is_needed) in [("chained", true), ("server", false)] {
+    files.issue(&intermediate, "server", "renewed");
+    params.not_after = rcgen::date_time_ymd(3001, 1, 1);
+    let renewal = params.signed_by(&key, &root).unwrap().pem();
+    for (name, more, is_needed) in [
+        ("chained", "", true),
+        ("server", "", false),
+        ("renewed", renewal.as_str(), false),
+    ] {
         let file = format!("{name}.pem");
-        let chain = fs::read_to_string(files.path(&file)).unwrap() + &intermediate.cert;
+        let chain = fs::read_to_string(files.path(&file)).unwrap() + &intermediate.cert + more;
         files.write(&file, &chain);
         let ends = files.tls("ca", name, MUTUAL).certificate_ends().unwrap();
         assert_eq!(expiry::date(ends).starts_with("2001"), is_needed, "{name}");
+        let [old, new] = ["client", name]
+            .map(|name| files.config_with("ca", name, "verify_outgoing = true", ""));
+        assert_eq!(refuses_reload(&old, &new, 0), is_needed, "{name}");
     }
 }
