@@ -50,10 +50,6 @@ impl Key {
         same_id && same_family && self.algorithm.is_none_or(|only| only == algorithm)
     }
 
-    pub(super) fn has_id(&self) -> bool {
-        self.id.is_some()
-    }
-
     pub(super) fn material(&self) -> &Material {
         &self.key
     }

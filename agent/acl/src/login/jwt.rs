@@ -113,23 +113,18 @@ impl JwtHeader {
 
     /// Verifies the signature and returns the claims.
     fn verified(&self, bearer: &str, keys: &[Key]) -> Result<Claims, JwtError> {
-        let mut by_id = false;
         for key in keys {
             if !key.fits(self.algorithm, self.key_id.as_deref()) {
                 continue;
             }
-            by_id |= self.key_id.is_some() && key.has_id();
             let unreadable = |why| JwtError::Bearer(format!("it cannot be parsed: {why}"));
             if let Some(claims) = self.signed_claims(bearer, key).map_err(unreadable)? {
                 return Ok(claims);
             }
         }
         let why = "it is not signed by a key of the auth method".to_owned();
-        // A key with the right id did not verify it, so fetching keys again would not help.
-        Err(match by_id {
-            true => JwtError::Bearer(why),
-            false => JwtError::UnknownKey(why),
-        })
+        // Also if a key has the right ID: an issuer may replace a key and keep its ID.
+        Err(JwtError::UnknownKey(why))
     }
 
     /// The claims; `None` if the signature is not this key's.

@@ -184,9 +184,8 @@ fn key_is_used_only_for_its_published_purpose() {
     assert!(read(&with_id, &issuer.keys("a"), &settings).is_ok());
     let unknown = read(&with_id, &issuer.keys("b"), &settings);
     assert!(matches!(unknown, Err(JwtError::UnknownKey(_))));
-    // Another key under that id will not become this one by being fetched again.
-    let wrong = read(&with_id, &Issuer::new().keys("a"), &settings);
-    assert!(matches!(wrong, Err(JwtError::Bearer(_))));
+    let replaced = read(&with_id, &Issuer::new().keys("a"), &settings);
+    assert!(matches!(replaced, Err(JwtError::UnknownKey(_))));
     let without = issuer.sign(&json!({ "alg": "ES256" }), &claims);
     assert!(read(&without, &issuer.keys("a"), &settings).is_ok());
     let mut jwk = issuer.jwk("a");
