@@ -122,8 +122,10 @@ pub fn parse_jwks(bytes: &[u8]) -> Result<Vec<Key>, Error> {
 }
 
 fn of_jwk(value: &Value) -> Option<Key> {
-    // The library refuses a key that names an algorithm which it does not know.
     let mut fields = value.as_object()?.clone();
+    // As in Consul, an empty field is absent.
+    fields.retain(|_, field| field.as_str() != Some(""));
+    // The library refuses a key that names an algorithm which it does not know.
     let algorithm = match fields.remove("alg") {
         None | Some(Value::Null) => None,
         Some(name) => Some(Algorithm::named(name.as_str()?)?),

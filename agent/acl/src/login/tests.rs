@@ -176,6 +176,24 @@ fn key_set_yields_only_usable_keys() {
 }
 
 #[test]
+fn empty_fields_do_not_restrict_a_key() {
+    let issuer = Issuer::new();
+    let bearer = issuer.sign(
+        &json!({ "alg": "ES256", "kid": "a" }),
+        &json!({ "iat": NOW }),
+    );
+    for field in ["alg", "use", "kid"] {
+        let mut jwk = issuer.jwk("a");
+        jwk[field] = json!("");
+        let keys = parse_jwks(json!({ "keys": [jwk] }).to_string().as_bytes()).unwrap();
+        assert!(
+            read(&bearer, &keys, &settings(&json!({}))).is_ok(),
+            "{field}"
+        );
+    }
+}
+
+#[test]
 fn key_is_used_only_for_its_published_purpose() {
     let issuer = Issuer::new();
     let claims = json!({ "iat": NOW });
