@@ -48,11 +48,12 @@ fn authority_that_consul_created_issues_certificates() {
 }
 
 #[test]
-fn certificate_is_not_signed_with_the_key_of_another_authority() {
+fn certificate_that_agents_would_refuse_is_not_created() {
     let dir = tempfile::tempdir().expect("a folder");
     let [own, other] = ["own", "other"].map(|name| {
         let made = issue::authority(&issue::Authority {
             common_name: name.to_owned(),
+            only_names: vec!["example".to_owned()],
             lifetime: std::time::Duration::from_secs(86_400),
             ..issue::Authority::default()
         });
@@ -61,9 +62,22 @@ fn certificate_is_not_signed_with_the_key_of_another_authority() {
     assert_eq!(issue::has_own_key(&own), Ok(true));
     let (ca, key) = (dir.path().join("ca.pem"), dir.path().join("key.pem"));
     std::fs::write(&ca, &own.cert).expect("written");
-    std::fs::write(&key, &other.key).expect("written");
-    let (ca, key) = (ca.display(), key.display());
-    let refused = bad(&format!("tls cert create -client -ca={ca} -key={key}"), &[]);
-    let wanted = format!("{key} is not the private key of the CA in {ca}");
-    assert!(refused.contains(&wanted), "{refused}");
+    let (ca, key_name) = (ca.display(), key.display());
+    for (signer, wanted) in [
+        (
+            &other,
+            format!("{key_name} is not the private key of the CA in {ca}"),
+        ),
+        (
+            &own,
+            "permits the names client.dc1.consul, localhost".to_owned(),
+        ),
+    ] {
+        std::fs::write(&key, &signer.key).expect("written");
+        let refused = bad(
+            &format!("tls cert create -client -ca={ca} -key={key_name}"),
+            &[],
+        );
+        assert!(refused.contains(&wanted), "{refused}");
+    }
 }

@@ -4,10 +4,12 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 
 use clap::Parser;
+use x509_parser::time::ASN1Time;
 
 use super::{CommandResult, Failure, Io, days, non_empty, print_validity, save};
 use crate::cli::flags;
 use agent_client::tls::issue::{self, Names, Pair};
+use agent_client::tls::pem;
 
 /// Consul's text, which scripts may look for.
 const WARNING: &str = "==> WARNING: Server Certificates grants authority to become a
@@ -80,6 +82,12 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     let made = issue::certificate(&authority, &names, days("days", given.days)?);
     let made = made.map_err(Failure::because(failed))?;
+    if pem::check(&authority.cert, &made, &[], ASN1Time::now().timestamp()).is_err() {
+        return Err(Failure::Message(format!(
+            "{failed}: agents could not verify it with {ca}. Use a CA that has CA:TRUE, has not expired, repeats no attribute in its subject, and permits the names {}",
+            names.dns.join(", ")
+        )));
+    }
     if role == "server" {
         io.out.write_all(WARNING.as_bytes())?;
     }
