@@ -56,6 +56,8 @@ make_groups() {
         done
     done
     mkdir -p "$group/components"
+    # By default all pods together weigh as much as one thread outside, and starve beside the API server.
+    echo 12288 >"/sys/fs/cgroup/cpu/$name/cpu.shares"
 }
 
 # make_group CONTROLLER NAME
