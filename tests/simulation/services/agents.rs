@@ -270,7 +270,10 @@ impl Run {
 
     pub(super) fn fill_disk(&mut self) {
         self.cluster.disk(CLIENT).set_capacity(Some(0));
-        self.agent(CLIENT).is_disk_full = true;
+        let agent = self.agent(CLIENT);
+        agent.is_disk_full = true;
+        // Reports without a response may meet the full disk.
+        agent.maybe_stored.extend_from_slice(&agent.before_reports);
     }
 
     pub(super) fn free_disk(&mut self) {
