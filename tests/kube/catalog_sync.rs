@@ -188,7 +188,7 @@ fn services_and_the_catalog_follow_each_other_until_the_sync_is_turned_off() {
     let env = trusted_env("sync");
     let namespace = &env.namespace;
     // The policy of the sync needs the name in lower case.
-let mut spec = json!({"servers": 1, "datacenter": "DC1"});
+    let mut spec = json!({"servers": 1, "datacenter": "DC1"});
     spec["catalogSync"] = json!({"toConsul": {}, "toKubernetes": {"serviceType": "ClusterIP"}});
     env.apply("c", spec.clone());
     apply_service(&env, "web", json!({}));
