@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::{ChangeMembers, EntryPayload, Membership, Precondition};
+use tokio::sync::MutexGuard;
 
 use super::Consensus;
 use crate::error::{Error, stopped, write_error};
@@ -49,8 +50,7 @@ impl Consensus {
         if !self.status().joint {
             return Ok(false);
         }
-        let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.change_locked(no_change, &guard).await?;
+        self.leave_joint(&guard).await?;
         Ok(true)
     }
 
@@ -89,8 +89,13 @@ impl Consensus {
                 .await
                 .map_err(write_error)?;
         }
-        let incoming = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.change_locked(incoming, &guard).await
+        self.leave_joint(&guard).await
+    }
+
+    /// Replaces a joint configuration by its incoming voters. openraft does that for a change that adds nobody.
+    async fn leave_joint(&self, guard: &MutexGuard<'_, ()>) -> Result<(), Error> {
+        let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
+        self.change_locked(nobody, guard).await
     }
 
     fn check_may_change(&self) -> Result<(), Error> {
@@ -110,7 +115,7 @@ impl Consensus {
     async fn change_locked(
         &self,
         change: ChangeMembers<RaftId, PeerNode>,
-        _guard: &tokio::sync::MutexGuard<'_, ()>,
+        _guard: &MutexGuard<'_, ()>,
     ) -> Result<(), Error> {
         self.check_may_change()?;
         // Voters that are removed do not stay as learners.

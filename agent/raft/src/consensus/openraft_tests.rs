@@ -296,3 +296,23 @@ async fn entries_after_concurrent_snapshots_are_kept_and_applied() {
         .await
         .unwrap();
 }
+
+/// The other voters need its vote, and have shorter logs.
+#[tokio::test(start_paused = true)]
+async fn voter_campaigns_until_its_removal_is_committed() {
+    let server = Fixture::follower().await;
+    let entry = |index, sets| {
+        let voters = openraft::Membership::new_with_defaults(sets, []);
+        Entry::new_membership(LogId::new_term_index(1, index), voters)
+    };
+    let request = AppendEntriesRequest {
+        entries: vec![
+            entry(1, vec![[1, 2, 3].into(), [2].into()]),
+            entry(2, vec![[2].into()]),
+        ],
+        leader_commit: Some(LogId::new_term_index(1, 1)),
+        ..append(1..3)
+    };
+    server.raft.append_entries(request).await.unwrap().unwrap();
+    server.lead().await;
+}
