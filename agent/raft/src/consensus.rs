@@ -604,7 +604,6 @@ fn config(options: Options, elect: bool) -> Config {
         heartbeat_interval: ms(options.heartbeat),
         election_timeout_min: ms(options.election_timeout_min),
         election_timeout_max: ms(options.election_timeout_max),
-        install_snapshot_timeout: 60_000,
         // `compaction.rs` takes snapshots and purges the log. openraft would purge by the number of entries alone.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

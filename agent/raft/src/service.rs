@@ -48,9 +48,6 @@ const FULL_DISK_WAIT: Duration = Duration::from_millis(500);
 /// Size in bytes of the read buffer for append requests; larger requests bypass it.
 const APPEND_BUFFER: usize = 32 << 10;
 
-/// Largest snapshot accepted, in bytes. The state is kept in memory, so a larger one could not be installed.
-const MAX_SNAPSHOT: u64 = 16 << 30;
-
 const DISK_FULL: &str = "no room on the disk";
 
 /// Handles votes, appends and snapshots from servers of the same cluster.
@@ -325,9 +322,6 @@ impl Service {
         read: &mut R,
         head: &WireSnapshotHead,
     ) -> Result<Result<Received, String>, transport::Error> {
-        if head.bytes > MAX_SNAPSHOT {
-            return Ok(Err(format!("it has {} bytes", head.bytes)));
-        }
         if self.disk_space.borrow().lacking().is_some() {
             return Ok(Err(DISK_FULL.to_owned()));
         }

@@ -118,7 +118,7 @@ pub(super) enum WireAppendResponse {
 pub(super) struct WireSnapshotHead {
     pub(super) vote: WireVote,
     pub(super) meta: WireSnapshotMeta,
-    /// Approximate size of the snapshot.
+    /// Approximate size of the snapshot. Only servers of 0.4.0 and before read it.
     pub(super) bytes: u64,
 }
 
