@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -12,11 +12,14 @@ use crate::threads::{ROLE, Role};
 /// A stream that registers with the runtime that uses it. Otherwise the thread that accepted it would have to wake
 /// the other one for each request.
 ///
-/// Tasks that use it at the same time must be on the same thread.
+/// It registers again only when input arrives. Thousands of blocking queries change their thread as they wake, and their
+/// responses would each wait for two system calls and a turn of the event loop.
 pub(crate) struct Accepted {
     /// `None` if it could not be registered, and is closed.
     stream: Option<TcpStream>,
     registered: Option<Role>,
+    /// Whether a write waits for the socket. A new registration would lose its waker.
+    has_pending_write: bool,
 }
 
 impl Accepted {
@@ -24,16 +27,21 @@ impl Accepted {
         Self {
             stream: Some(stream),
             registered: ROLE.get(),
+            has_pending_write: false,
         }
     }
 
-    fn stream(&mut self) -> io::Result<Pin<&mut TcpStream>> {
+    fn register_here(&mut self) -> io::Result<()> {
         let role = ROLE.get();
-        if role != self.registered && role.is_some() {
+        if role != self.registered && role.is_some() && !self.has_pending_write {
             self.registered = role;
             let moved = self.stream.take().map(TcpStream::into_std).transpose()?;
             self.stream = moved.map(TcpStream::from_std).transpose()?;
         }
+        Ok(())
+    }
+
+    fn stream(&mut self) -> io::Result<Pin<&mut TcpStream>> {
         let stream = self.stream.as_mut().map(Pin::new);
         stream.ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
@@ -45,7 +53,8 @@ impl AsyncRead for Accepted {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.stream()?.poll_read(context, buffer)
+        ready!(self.stream()?.poll_read(context, buffer))?;
+        Poll::Ready(self.register_here())
     }
 }
 
@@ -55,7 +64,9 @@ impl AsyncWrite for Accepted {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.stream()?.poll_write(context, bytes)
+        let written = self.stream()?.poll_write(context, bytes);
+        self.has_pending_write = written.is_pending();
+        written
     }
 
     fn poll_write_vectored(
@@ -63,7 +74,9 @@ impl AsyncWrite for Accepted {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.stream()?.poll_write_vectored(context, slices)
+        let written = self.stream()?.poll_write_vectored(context, slices);
+        self.has_pending_write = written.is_pending();
+        written
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -76,5 +89,34 @@ impl AsyncWrite for Accepted {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.stream()?.poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_input_moves_a_socket_and_never_under_a_pending_write() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut server = Accepted::new(listener.accept().await.unwrap().0);
+        server.write_u8(0).await.unwrap();
+
+        ROLE.set(Some(Role::Requests(1)));
+        assert!(server.write_u8(0).now_or_never().is_some());
+        assert!(server.read_u8().now_or_never().is_none());
+        assert_eq!(server.registered, None);
+        client.write_u16(0).await.unwrap();
+        server.read_u8().await.unwrap();
+        assert_eq!(server.registered, Some(Role::Requests(1)));
+
+        ROLE.set(Some(Role::Requests(2)));
+        while server.write(&[0; 1 << 16]).now_or_never().is_some() {}
+        server.read_u8().await.unwrap();
+        assert_eq!(server.registered, Some(Role::Requests(1)));
     }
 }
