@@ -135,7 +135,7 @@ profile:
 ## Measures beside etcd, and writes the tables of docs/reference/benchmarks.md
 ## CONSUL=PATH: also beside that Consul binary; CONSUL_NOTE=TEXT: how it differs from a release
 ## BENCH=cluster, core, million, dns, catalog or secure: prints one part
-## BENCH=health, large, production, mesh, agents or kube: writes a table of its own
+## BENCH=health, large, production, huge, instructions, mesh, agents, hollow, gossip or kube: writes a table of its own
 bench: prepare
 	$(RELEASE) $(RELEASE_PROGRAMS)
 	$(RELEASE) -p tests --bin bench --bin bench-limit

@@ -81,7 +81,8 @@ pub(crate) fn measure() -> Vec<Row> {
     rows.collect()
 }
 
-fn register(agent: &Agent) {
+/// Registers the instances of the service.
+pub(crate) fn register(agent: &Agent) {
     for n in 0..INSTANCES {
         let node = serde_json::json!({
             "Node": format!("web{n}"),
@@ -104,12 +105,17 @@ fn sample(agent: &Agent, kind: RecordType, time: Duration) -> Sample {
     }
 }
 
-/// Answers a second.
-fn load(server: SocketAddr, kind: RecordType, time: Duration) -> f64 {
+/// An encoded query for the service.
+pub(crate) fn query(kind: RecordType) -> Vec<u8> {
     let name = Name::from_ascii("web.service.consul.").expect("a name");
     let mut question = Message::query();
     question.add_query(Query::query(name, kind));
-    let question = question.to_vec().expect("short enough");
+    question.to_vec().expect("short enough")
+}
+
+/// Answers a second.
+fn load(server: SocketAddr, kind: RecordType, time: Duration) -> f64 {
+    let question = query(kind);
     let (over, answers) = (AtomicBool::new(false), AtomicU64::new(0));
     let started = Instant::now();
     std::thread::scope(|scope| {

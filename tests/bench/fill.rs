@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use tests::Connection;
 
 use crate::REQUEST_LIMIT;
@@ -18,6 +19,17 @@ const WRITERS: usize = 8;
 /// Writes keys that consist of `prefix` and seven digits. `path` is that of the transactions of an agent: `/v1/txn`, behind
 /// whatever leads to it.
 pub(crate) fn fill(server: SocketAddr, path: &str, prefix: &str, keys: Range<usize>) {
+    fill_with(server, path, prefix, keys, &VALUE);
+}
+
+/// As [`fill`], with another value.
+pub(crate) fn fill_with(
+    server: SocketAddr,
+    path: &str,
+    prefix: &str,
+    keys: Range<usize>,
+    value: &[u8],
+) {
     let next = AtomicUsize::new(keys.start);
     std::thread::scope(|scope| {
         for _ in 0..WRITERS {
@@ -28,7 +40,7 @@ pub(crate) fn fill(server: SocketAddr, path: &str, prefix: &str, keys: Range<usi
                     if from >= keys.end {
                         break;
                     }
-                    let body = transaction(prefix, from..keys.end.min(from + BATCH));
+                    let body = transaction(prefix, from..keys.end.min(from + BATCH), value);
                     let reply = connection.request("PUT", path, body.as_bytes());
                     let reply = reply.expect("an answer");
                     assert_eq!(reply.status, 200, "{}", reply.text());
@@ -38,9 +50,8 @@ pub(crate) fn fill(server: SocketAddr, path: &str, prefix: &str, keys: Range<usi
     });
 }
 
-fn transaction(prefix: &str, keys: Range<usize>) -> String {
-    // `VALUE` as the API takes it.
-    let value = format!("{}eHg=", "eHh4".repeat(VALUE.len() / 3));
+fn transaction(prefix: &str, keys: Range<usize>, value: &[u8]) -> String {
+    let value = BASE64_STANDARD.encode(value);
     let operation = |key: usize| {
         format!(r#"{{"KV":{{"Verb":"set","Key":"{prefix}{key:07}","Value":"{value}"}}}}"#)
     };
@@ -57,7 +68,7 @@ mod unit_tests {
 
     #[test]
     fn a_transaction_sets_each_key_to_the_value() {
-        let body: Value = serde_json::from_str(&transaction("m/", 8..10)).expect("JSON");
+        let body: Value = serde_json::from_str(&transaction("m/", 8..10, &VALUE)).expect("JSON");
         let operations = body.as_array().expect("a list");
         assert_eq!(operations.len(), 2);
         assert_eq!(operations[1]["KV"]["Key"], "m/0000009");

@@ -15,6 +15,8 @@ mod fleet;
 mod gossip;
 mod health;
 mod hollow;
+mod huge;
+mod instructions;
 mod kube;
 mod large;
 mod limit;
@@ -59,7 +61,7 @@ const TOGETHER: [Subject; 6] = [
 ];
 
 /// The parts that take longer or need a Kubernetes.
-const ALONE: [Subject; 8] = [
+const ALONE: [Subject; 10] = [
     (
         "large",
         "One server, 10,000 nodes, 100,000 instances",
@@ -88,10 +90,16 @@ const ALONE: [Subject; 8] = [
         "Three servers, and clients with a TTL check for each service",
         health::measure,
     ),
+    ("huge", "One server, values of 4 KiB", huge::measure),
+    (
+        "instructions",
+        "Instructions of one server per request",
+        instructions::measure,
+    ),
 ];
 
 /// Sections of the page: of the parts that run together, and of each of the others.
-const SECTIONS: [&str; 9] = [
+const SECTIONS: [&str; 11] = [
     "make bench",
     "BENCH=agents make bench",
     "BENCH=kube make bench",
@@ -101,6 +109,8 @@ const SECTIONS: [&str; 9] = [
     "BENCH=hollow make bench",
     "BENCH=gossip make bench",
     "BENCH=health make bench",
+    "BENCH=huge make bench",
+    "BENCH=instructions make bench",
 ];
 
 /// The section at the top of the page, with the headline figures of the parts that run together.
@@ -149,10 +159,17 @@ fn main() {
     let about = page::describe(begun.elapsed(), programs);
     println!("{about}\n\n{}", table::render(&parts));
     // The page names the sizes.
-    let is_resized = [large::SIZE, mesh::SIZE, gossip::SIZES, health::SIZE]
-        .iter()
-        .chain(&hollow::SETTINGS)
-        .any(|name| std::env::var_os(name).is_some());
+    let is_resized = [
+        large::SIZE,
+        mesh::SIZE,
+        gossip::SIZES,
+        health::SIZE,
+        huge::SIZE,
+        instructions::SIZE,
+    ]
+    .iter()
+    .chain(&hollow::SETTINGS)
+    .any(|name| std::env::var_os(name).is_some());
     if let Some(section) = section(&part).filter(|_| !is_resized) {
         publish(section, &about, &parts);
     }
@@ -193,18 +210,11 @@ fn chosen(part: &str) -> Vec<Subject> {
 
 /// The section of the page for what BENCH names. One of several parts is only printed: the page shows them from the same run.
 fn section(part: &str) -> Option<&'static str> {
-    match part {
-        "" => Some(SECTIONS[0]),
-        "agents" => Some(SECTIONS[1]),
-        "kube" => Some(SECTIONS[2]),
-        "large" => Some(SECTIONS[3]),
-        "production" => Some(SECTIONS[4]),
-        "mesh" => Some(SECTIONS[5]),
-        "hollow" => Some(SECTIONS[6]),
-        "gossip" => Some(SECTIONS[7]),
-        "health" => Some(SECTIONS[8]),
-        _ => None,
+    if part.is_empty() {
+        return Some(SECTIONS[0]);
     }
+    let command = format!("BENCH={part} make bench");
+    SECTIONS.into_iter().find(|section| *section == command)
 }
 
 fn measured((name, title, measure): Subject) -> Part {

@@ -102,7 +102,9 @@ mod tests {
     #[tokio::test]
     async fn only_input_moves_a_socket_and_never_under_a_pending_write() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
         let mut server = Accepted::new(listener.accept().await.unwrap().0);
         server.write_u8(0).await.unwrap();
 
