@@ -14,7 +14,7 @@ use clap::ValueEnum;
 use clap::builder::PossibleValue;
 
 mod acl;
-pub(crate) mod agent;
+pub mod agent;
 mod api;
 mod catalog;
 mod child_process;
@@ -64,7 +64,27 @@ mod verb;
 pub mod version;
 mod watch;
 
-pub(crate) use io::{CommandResult, Failure, Io};
+pub use io::{CommandResult, Failure, Io};
+
+/// What the binary adds to the command line.
+#[derive(Debug)]
+pub struct Binary {
+    /// The commit that it was built from; may be empty.
+    pub revision: &'static str,
+    /// The date of that commit in RFC 3339 format.
+    pub build_date: &'static str,
+    /// Runs an agent until it stops.
+    pub daemon: fn(crate::config::Options, &mut Io<'_>) -> CommandResult,
+}
+
+impl Binary {
+    /// For command lines that start no agent, such as those that only print the help.
+    const WITHOUT_DAEMON: Self = Self {
+        revision: "",
+        build_date: crate::UNKNOWN_BUILD_DATE,
+        daemon: |_, _| Err(Failure::Message("cannot run an agent here".to_owned())),
+    };
+}
 
 /// The commands, in the order of the usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -178,7 +198,7 @@ enum Request<'a> {
 }
 
 /// Runs a command line, which starts with the program's name, and returns its exit code.
-pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+pub fn main(args: impl IntoIterator<Item = OsString>, binary: &Binary) -> ExitCode {
     let args: Result<Vec<String>, OsString> = args
         .into_iter()
         .skip(1)
@@ -193,13 +213,13 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         env: &env,
     };
     match args {
-        Ok(args) => ExitCode::from(run(&args, &mut io)),
+        Ok(args) => ExitCode::from(run(&args, &mut io, binary)),
         Err(arg) => ExitCode::from(io.fail(format!("the argument {arg:?} is not valid UTF-8"))),
     }
 }
 
 /// Runs a command line without the program's name, and returns its exit code.
-fn run(args: &[String], io: &mut Io<'_>) -> u8 {
+fn run(args: &[String], io: &mut Io<'_>, binary: &Binary) -> u8 {
     // The shell asks for completions of a command line.
     if let Some(line) = (io.env)("COMP_LINE") {
         let point = (io.env)("COMP_POINT").and_then(|point| point.parse().ok());
@@ -213,7 +233,7 @@ fn run(args: &[String], io: &mut Io<'_>) -> u8 {
         && help == "help"
         && words.first().is_some_and(|word| !word.starts_with('-'))
     {
-        return run(&[words, &["-help".to_owned()]].concat(), io);
+        return run(&[words, &["-help".to_owned()]].concat(), io, binary);
     }
     let (command, args) = match request(args) {
         Request::Run(command, args) => (command, args),
@@ -247,7 +267,7 @@ fn run(args: &[String], io: &mut Io<'_>) -> u8 {
         input: &mut *io.input,
         env: io.env,
     };
-    let result = run_command(command, args, io);
+    let result = run_command(command, args, io, binary);
     let name = command::name(&command);
     let name = match &result {
         // The hint is for the sub-command, which has the flags.
@@ -261,9 +281,14 @@ fn run(args: &[String], io: &mut Io<'_>) -> u8 {
     io.finish(&name, result)
 }
 
-fn run_command(command: Command, args: &[String], io: &mut Io<'_>) -> CommandResult {
+fn run_command(
+    command: Command,
+    args: &[String],
+    io: &mut Io<'_>,
+    binary: &Binary,
+) -> CommandResult {
     match command {
-        Command::Agent => agent::run(args, io),
+        Command::Agent => (binary.daemon)(agent::parse(args)?, io),
         Command::Acl => block_on(acl::run(args, io)),
         Command::Catalog => block_on(catalog::run(args, io)),
         Command::Clone => block_on(clone::run(args, io)),
@@ -300,16 +325,10 @@ fn run_command(command: Command, args: &[String], io: &mut Io<'_>) -> CommandRes
         Command::Tls => tls::run(args, io),
         Command::Top => block_on(top::run(args, io)),
         Command::Troubleshoot => block_on(troubleshoot::run(args, io)),
-        Command::Validate => validate::run(args, io),
-        Command::Version => version::run(args, io),
+        Command::Validate => validate::run(args, io, binary),
+        Command::Version => version::run(args, io, binary),
         Command::Watch => block_on(watch::run(args, io)),
     }
-}
-
-/// The help of a command.
-#[cfg(test)]
-pub(crate) fn help_of(command: &str) -> String {
-    completion::help(&[command])
 }
 
 fn request(args: &[String]) -> Request<'_> {

@@ -2,23 +2,24 @@
 //!
 //! [`run`] has the order of the start. A new listener is bound and served in `api.rs`.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use crate::config::{self, Config, FlagSettings, Format, Machine};
+use crate::config::{self, Config, Machine, Options};
 use crate::log::{self, Log};
 use crate::node::{self, Node, Phase};
 use crate::{data_dir, dns, http, takeover};
-use agent_env::{Env, EventLoop, MonitoredDisk, RealDisk, RuntimeThread, Threads, text_file};
+use agent_env::{
+    Env, EventLoop, MonitoredDisk, RealDisk, RuntimeThread, Threads, startup, text_file,
+};
 
 mod api;
 mod auto_reload;
@@ -33,7 +34,6 @@ mod reaper;
 mod reload;
 mod service_manager;
 mod set_aside;
-mod shortage;
 mod signals;
 #[cfg(test)]
 mod tests;
@@ -41,7 +41,6 @@ mod watchdog;
 mod watches;
 
 use api::Bound;
-pub(crate) use files::lock_data_dir;
 use files::{PidFile, TemporaryDataDir};
 use lifecycle::{Ended, Running, run_until_exit};
 use reload::{Reloader, load};
@@ -55,19 +54,6 @@ const LEAVE_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// Part of the limit of open files for each request thread. Its runtime takes four descriptors from the reserve.
 const DESCRIPTORS_PER_THREAD: u64 = 64;
-
-/// What the command line says about the configuration.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Options {
-    /// Configuration files and directories.
-    pub(crate) paths: Vec<PathBuf>,
-    pub(crate) format: Option<Format>,
-    pub(crate) settings: FlagSettings,
-    /// Name and value of the environment variable that `-bootstrap` requires.
-    pub(crate) permit: Option<(String, String)>,
-    /// The last content of each path that is a pipe.
-    pub(crate) piped: Arc<Mutex<BTreeMap<String, String>>>,
-}
 
 /// Why an agent does not start.
 #[derive(Debug, thiserror::Error)]
@@ -84,12 +70,8 @@ pub(crate) enum Error {
         path: PathBuf,
         source: io::Error,
     },
-    #[error("data_dir \"{0}\" is not a directory")]
-    NotADirectory(PathBuf),
-    #[error("cannot use data_dir \"{path}\": {source}")]
-    DataDir { path: PathBuf, source: io::Error },
-    #[error("data_dir \"{path}\" is in use by another agent: {remedy}")]
-    InUse { path: PathBuf, remedy: &'static str },
+    #[error(transparent)]
+    Lock(#[from] data_dir::LockError),
     #[error("Could not write pid file {path}: {source}")]
     PidFile { path: PathBuf, source: io::Error },
     /// The operator reads the owner from this sentence.
@@ -141,12 +123,12 @@ pub(crate) fn run(
     }
     let _temporary = TemporaryDataDir::create(&config)?;
     let remedy = "stop it, or use a different data_dir";
-    let _lock = lock_data_dir(&config.data_dir, remedy)?;
+    let _lock = data_dir::lock(&config.data_dir, remedy)?;
     let finished = data_dir::clone::finish(&Env::real(), &config.data_dir);
     finished.map_err(failed("complete the clone in", &config.data_dir))?;
-    let log = shortage::retry(|| Log::install(&config.log))?;
+    let log = startup::retry(|| Log::install(&config.log))?;
     let _flush = FlushOnDrop(log.clone());
-    let runtime = shortage::retry(agent_env::main_runtime)?;
+    let runtime = startup::retry(agent_env::main_runtime)?;
     // Before the PID file invites signals.
     let hangups = signals::catch_nonfatal(runtime.handle())?;
     let _pid_file = PidFile::write(&config)?;
@@ -173,11 +155,11 @@ pub(crate) fn run(
         })?;
     }
     let raft = match config.server {
-        true => Some(shortage::retry(RuntimeThread::for_raft)?),
+        true => Some(startup::retry(RuntimeThread::for_raft)?),
         false => None,
     };
     let limit = request_threads(&config);
-    let (threads, _guard) = shortage::retry(|| Threads::start(main.handle().clone(), limit))?;
+    let (threads, _guard) = startup::retry(|| Threads::start(main.handle().clone(), limit))?;
     let env = Env {
         threads,
         disk: Arc::new(MonitoredDisk::new(RealDisk)),
@@ -239,7 +221,7 @@ async fn serve(
     let is_automatic = reloader.current().auto_reload_config;
     let auto_reload = is_automatic.then(|| auto_reload::prepare(reloader.clone()));
     let starting = async {
-        let watchdog = shortage::retry_async(async || {
+        let watchdog = startup::retry_async(async || {
             let variable = |name: &str| std::env::var(name).ok();
             let keep_alive = reloader.service_manager().keep_alive(&variable)?;
             Watchdog::start(
@@ -250,7 +232,7 @@ async fn serve(
             )
         });
         let watchdog = watchdog.await?;
-        let started = shortage::retry_async(async || {
+        let started = startup::retry_async(async || {
             start(&env, &reloader, raft.as_ref(), former_members).await
         });
         Ok::<_, Error>((watchdog, started.await?))

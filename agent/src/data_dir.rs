@@ -1,12 +1,15 @@
 //! The data directory of a stopped agent: what it belongs to, and setting its Raft data aside.
 
 pub(crate) mod clone;
+mod lock;
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
+
+pub use lock::{LockError, lock};
 
 /// Directory with the Raft data.
 pub(crate) const RAFT: &str = "raft";

@@ -221,7 +221,7 @@ mod tests {
             "provder=aws secret_access_key=hidden",
             "provider=aws secret_access_key={{hidden}}",
         ] {
-            let loaded = crate::config::tests::load_text(
+            let loaded = crate::config::testing::load_text(
                 "a.hcl",
                 &format!("data_dir = \"/d\"\nretry_join = [{entry:?}]"),
             );
@@ -326,7 +326,7 @@ mod tests {
             ),
         ] {
             let text = format!("data_dir = \"/d\"\nretry_join = [\"provider={entry}\"]");
-            let warnings = crate::config::tests::load_text("a.hcl", &text)
+            let warnings = crate::config::testing::load_text("a.hcl", &text)
                 .unwrap()
                 .warnings;
             let [warning] = &warnings[..] else {

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use agent_gossip::UserEvent;
 use agent_state::filter::pattern;
+pub use agent_types::event::index_of;
 
 /// Most stored events. Consul's value.
 pub const EVENTS_MAX: usize = 256;
@@ -115,12 +116,6 @@ fn inner_size(event: &UserEvent) -> usize {
 /// Size of a MessagePack string with this length.
 fn text_size(len: usize) -> usize {
     if len < 32 { 1 + len } else { 3 + len }
-}
-
-/// `X-Consul-Index` of a list that ends with this event. It identifies the list, but does not increase with time.
-pub fn index_of(id: Uuid) -> u64 {
-    let (high, low) = id.as_u64_pair();
-    high ^ low
 }
 
 /// The newest events that are addressed to an agent, in the order in which it received them.

@@ -47,9 +47,9 @@ mod views;
 #[cfg(test)]
 mod tests;
 
+pub use agent_env::InProcess;
 pub use api::Api;
 pub(crate) use endpoints::host::process as process_gauges;
-pub use server::in_process::InProcess;
 pub use server::listen::{BindError, UnixSocket, bind};
 pub use server::route::{endpoint_of, endpoints};
 pub use server::{Parts, Server};

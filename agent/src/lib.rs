@@ -51,17 +51,8 @@ mod translate;
 /// The HTTP client, under the path that programs know.
 pub use agent_client as client;
 
-/// Name of the product.
-pub const PRODUCT: &str = "consulcluster";
-
-/// Gossip tag with the version of the agent itself. Agents before 0.3.0 do not have it.
-const RELEASE_TAG: &str = "release";
-
-/// The version of Consul whose API, flags and output this program matches, as programs that parse it expect it.
-pub const VERSION: &str = "1.19.0";
-
-/// The `build` tag of members.
-pub const BUILD: &str = "1.19.0:";
+pub use agent_types::version::{AGENT_VERSION, BUILD, PRODUCT, VERSION};
+use agent_types::version::{RELEASE_TAG, UNKNOWN_BUILD_DATE};
 
 /// Revision of the sources: from git, or what `AGENT_REVISION` said to the build. Empty where neither is known.
 pub const REVISION: &str = match option_env!("AGENT_REVISION") {
@@ -69,15 +60,24 @@ pub const REVISION: &str = match option_env!("AGENT_REVISION") {
     None => "",
 };
 
-/// Version of this program itself.
-pub const AGENT_VERSION: &str = env!("CARGO_PKG_VERSION");
-
 /// Date of the built commit in RFC 3339 format, unless `AGENT_BUILD_DATE` overrides it at compile time. The epoch if
 /// neither is known.
 pub const BUILD_DATE: &str = match option_env!("AGENT_BUILD_DATE") {
     Some(date) => date,
-    None => "1970-01-01T00:00:00Z",
+    None => UNKNOWN_BUILD_DATE,
 };
 
 /// `User-Agent` of requests to S3 and to watch handlers.
 const USER_AGENT: &str = concat!("consulcluster/", env!("CARGO_PKG_VERSION"));
+
+/// This build, for [`cli::main`].
+pub const BINARY: cli::Binary = cli::Binary {
+    revision: REVISION,
+    build_date: BUILD_DATE,
+    daemon: run_daemon,
+};
+
+fn run_daemon(options: config::Options, io: &mut cli::Io<'_>) -> cli::CommandResult {
+    daemon::run(options, io.out, io.env)
+        .map_err(|error| cli::Failure::startup(&error, daemon::permission::remedy(&error)))
+}

@@ -151,9 +151,8 @@ impl Log {
         LineLayer(Arc::clone(&self.inner))
     }
 
-    /// Sends the events of this thread to the log, until the guard is dropped.
-    #[cfg(test)]
-    pub(crate) fn follow_thread(&self) -> tracing::subscriber::DefaultGuard {
+    /// Sends the events of this thread to the log, until the guard is dropped. For tests.
+    pub fn follow_thread(&self) -> tracing::subscriber::DefaultGuard {
         use tracing::Dispatch;
         use tracing::subscriber::NoSubscriber;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::events;
 use agent_client::{Client, Response, escape_path, query};
+use agent_types::event;
 
 /// How long a blocking query waits.
 const WAIT: &str = "300s";
@@ -184,7 +184,7 @@ impl Watched {
             Value::Array(mut list) if self.has_events => {
                 let is_last_seen = |event: &Value| {
                     let id = event["ID"].as_str().and_then(|id| id.parse().ok());
-                    id.is_some_and(|id| events::index_of(id) == seen.index)
+                    id.is_some_and(|id| event::index_of(id) == seen.index)
                 };
                 if let Some(at) = list.iter().position(is_last_seen) {
                     list.drain(..=at);

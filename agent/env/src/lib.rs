@@ -12,6 +12,7 @@ mod clock;
 mod descriptors;
 mod disk;
 mod file_lock;
+mod in_process;
 mod memory;
 mod memory_limit;
 mod net;
@@ -19,6 +20,7 @@ mod random;
 mod retrying_listener;
 mod shortage;
 mod sockets;
+pub mod startup;
 pub mod text_file;
 mod threads;
 mod unfinished_file;
@@ -31,6 +33,7 @@ pub use disk::{
     write_atomic,
 };
 pub use file_lock::FileLock;
+pub use in_process::{InProcess, NO_ADDRESS};
 pub use memory::{Keep, MemoryDisk};
 pub use memory_limit::memory_limit;
 pub use net::{BoxStream, Datagrams, Listener, Net, RealNet, Stream, connect_to_host};

@@ -1,14 +1,13 @@
-//! `agent agent`: translates its flags into configuration settings, and runs the daemon with them.
+//! `agent agent`: translates its flags into configuration settings.
 
 use std::path::PathBuf;
 
 use clap::{CommandFactory as _, Parser};
 
-use super::{CommandResult, Failure, Io, flags};
+use super::{Failure, flags};
 use crate::config::keys::FlagKind;
 use crate::config::layer::{Layer, Number};
-use crate::config::{FlagSettings, keys};
-use crate::daemon::{self, Options};
+use crate::config::{FlagSettings, Options, keys};
 use agent_types::duration::GoDuration;
 
 /// Runs an agent as a server or a client until it leaves or is stopped. All flags except -config-*, -hcl, -dev and
@@ -203,29 +202,13 @@ struct AgentFlags {
     ui_dir: Option<String>,
 }
 
-/// Runs the command.
-pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    daemon::run(parse(args)?, io.out, io.env).map_err(startup_failure)
-}
-
-/// A startup error in Consul's format.
-pub(super) fn startup_failure(error: daemon::Error) -> Failure {
-    let (user, group) = (rustix::process::geteuid(), rustix::process::getegid());
-    Failure::Message(
-        match daemon::permission::remedy(&error, user.as_raw(), group.as_raw()) {
-            Some(remedy) => format!("==> {error}\n    {remedy}"),
-            None => format!("==> {error}"),
-        },
-    )
-}
-
 /// The kind of an agent's flag (without dashes), supported or not; `None` if there is no such flag.
 pub(super) fn kind(name: &str) -> Option<FlagKind> {
     flags::kind(&AgentFlags::command(), name).or_else(|| keys::flag(name))
 }
 
 /// Parses the command line of the agent.
-pub(crate) fn parse(args: &[String]) -> Result<Options, Failure> {
+pub fn parse(args: &[String]) -> Result<Options, Failure> {
     let normal = flags::normalise(args, &AgentFlags::command(), keys::flag)
         .map_err(|error| flags::explain::<AgentFlags>("agent", &error))?;
     if let Some(extra) = normal.first_argument() {
@@ -563,5 +546,27 @@ mod tests {
         }
         let parsed = parse("-segment abc -read-replica").expect("judged later");
         assert_eq!(parsed.settings.findings.len(), 2);
+    }
+
+    /// The flags of `consul agent`.
+    const FLAGS: &str = "advertise advertise-wan allow-write-http-from alt-domain auto-reload-config bind bootstrap \
+        bootstrap-expect check_output_max_size client config-dir config-file config-format data-dir datacenter \
+        default-query-time dev disable-host-node-id disable-keyring-file dns-port domain enable-local-script-checks \
+        enable-script-checks encrypt grpc-port grpc-tls-port hcl http-port https-port join join-wan log-file log-json \
+        log-level log-rotate-bytes log-rotate-duration log-rotate-max-files max-query-time node node-id node-meta \
+        non-voting-server pid-file primary-gateway protocol raft-protocol read-replica recursor rejoin retry-interval \
+        retry-interval-wan retry-join retry-join-wan retry-max retry-max-wan segment serf-lan-allowed-cidrs serf-lan-bind \
+        serf-lan-port serf-wan-allowed-cidrs serf-wan-bind serf-wan-port server server-port syslog ui ui-content-path \
+        ui-dir default-intention-policy";
+
+    #[test]
+    fn every_flag_of_consul_is_known() {
+        let help = crate::cli::completion::help(&["agent"]);
+        for flag in FLAGS.split_whitespace() {
+            let shown = help.contains(&format!("  -{flag}"));
+            // Two names of the same flag share a line.
+            let known = shown || keys::flag(flag).is_some() || flag == "config-dir";
+            assert!(known, "-{flag}");
+        }
     }
 }

@@ -6,7 +6,6 @@ use clap::Parser;
 use uuid::Uuid;
 
 use super::{CommandResult, Failure, Io, flags};
-use crate::daemon::lock_data_dir;
 use crate::data_dir;
 use crate::data_dir::clone::{BEFORE_CLONE, Role};
 use agent_env::Env;
@@ -102,8 +101,7 @@ fn check_directories(directories: &[PathBuf]) -> Result<(), Failure> {
 }
 
 fn lock(directory: &Path) -> Result<agent_env::FileLock, Failure> {
-    lock_data_dir(directory, "stop it, or clone a copy of the directory")
-        .map_err(super::agent::startup_failure)
+    data_dir::lock(directory, "stop it, or clone a copy of the directory").map_err(Failure::from)
 }
 
 /// The directory with the highest last term, then index: by the rules of Raft it has every entry that any of the others

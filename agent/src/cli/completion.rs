@@ -32,7 +32,7 @@ pub(super) fn help(path: &[&str]) -> String {
         input: &mut std::io::empty(),
         env: &|_| None,
     };
-    super::run(&args, &mut io);
+    super::run(&args, &mut io, &super::Binary::WITHOUT_DAEMON);
     String::from_utf8_lossy(&out).into_owned()
 }
 

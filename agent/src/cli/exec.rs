@@ -16,9 +16,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::api::{ApiFlags, IgnoredStale};
 use super::child_process::StopSignals;
 use super::{CommandResult, Failure, Io, escape, flags, ignored};
-use crate::node::events::remote_exec::{ACK, EVENT, EXIT, JOB, OUTPUT, Spec};
 use agent_client::{Client, Error, KvPut, Response, escape_path, query};
 use agent_types::duration::GoDuration;
+use agent_types::remote_exec::{ACK, EVENT, EXIT, JOB, OUTPUT, Spec};
 
 /// Time to live of the session, which is renewed after half of it.
 const SESSION_TTL: Duration = Duration::from_secs(15);

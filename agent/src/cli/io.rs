@@ -2,25 +2,28 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 
-use agent_env::{bounded_file, text_file};
+use crate::data_dir::LockError;
+use agent_env::{bounded_file, startup, text_file};
 
 /// Limit of a value or an export of the KV store: that of a snapshot, which has all keys.
 const DATA_BYTES_MAX: u64 = agent_client::archive::ARCHIVE_BYTES_MAX as u64;
 
 /// The streams and the environment of a command. Tests replace them.
-pub(crate) struct Io<'a> {
-    pub(crate) out: &'a mut dyn Write,
+pub struct Io<'a> {
+    /// Standard output.
+    pub out: &'a mut dyn Write,
     pub(crate) err: &'a mut dyn Write,
     pub(crate) input: &'a mut dyn Read,
-    pub(crate) env: &'a dyn Fn(&str) -> Option<String>,
+    /// Looks up an environment variable.
+    pub env: &'a dyn Fn(&str) -> Option<String>,
 }
 
 /// The exit code of a command, or why it failed.
-pub(crate) type CommandResult = Result<u8, Failure>;
+pub type CommandResult = Result<u8, Failure>;
 
 /// Why a command failed.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// A message for the user.
     Message(String),
     /// The command line is invalid. The message is followed by a hint at the help.
@@ -56,7 +59,21 @@ impl From<io::Error> for Failure {
     }
 }
 
+impl From<LockError> for Failure {
+    fn from(error: LockError) -> Self {
+        Failure::startup(&error, startup::permission_remedy(&error))
+    }
+}
+
 impl Failure {
+    /// A startup error in Consul's format.
+    pub fn startup(error: &dyn std::error::Error, remedy: Option<String>) -> Self {
+        Failure::Message(match remedy {
+            Some(remedy) => format!("==> {error}\n    {remedy}"),
+            None => format!("==> {error}"),
+        })
+    }
+
     /// Turns an error into a failure with this text in front of it.
     pub(crate) fn because<E: std::fmt::Display>(prefix: &str) -> impl FnOnce(E) -> Failure {
         move |error| Failure::Message(format!("{prefix}: {error}"))

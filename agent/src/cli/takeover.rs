@@ -9,7 +9,6 @@ use clap::{Parser, ValueEnum};
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io, command, flags};
-use crate::daemon::lock_data_dir;
 use crate::data_dir;
 use crate::local::consul_files::Registrations;
 use crate::takeover::consul_raft::ConsulRaft;
@@ -194,8 +193,7 @@ async fn undo(env: &Env, flags: UndoFlags, io: &mut Io<'_>) -> CommandResult {
             "-data-dir must name the agent's data directory".to_owned(),
         ));
     };
-    let _lock =
-        lock_data_dir(&directory, "stop it first").map_err(super::agent::startup_failure)?;
+    let _lock = data_dir::lock(&directory, "stop it first").map_err(Failure::from)?;
     give_to_owner(&directory, &["agent.lock"])?;
     if takeover::has_former_raft(&directory) && !flags::on(flags.force) {
         let has_formed = takeover::may_have_writes(env, &directory).await;

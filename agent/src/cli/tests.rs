@@ -73,7 +73,7 @@ fn run_into(
         input: &mut input.as_bytes(),
         env: &env,
     };
-    let code = run(&args, &mut io);
+    let code = run(&args, &mut io, &super::Binary::WITHOUT_DAEMON);
     stop.send(()).expect("the agent waits");
     agent.join().expect("the agent ends");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("UTF-8");
@@ -578,7 +578,14 @@ fn a_closed_pipe_is_an_end_and_a_full_disk_a_failure() {
             input: &mut io::empty(),
             env: &|_| None,
         };
-        assert_eq!(run(&["version".to_owned()], &mut io), wanted);
+        assert_eq!(
+            run(
+                &["version".to_owned()],
+                &mut io,
+                &super::Binary::WITHOUT_DAEMON
+            ),
+            wanted
+        );
         assert_eq!(err.is_empty(), wanted == 0);
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{CommandFactory as _, Parser};
 
 use super::snapshot::report::{write_failure, write_text};
-use super::{CommandResult, Failure, Io, flags, version};
+use super::{Binary, CommandResult, Failure, Io, flags, version};
 use crate::config::{self, Config, HttpAddress, Machine};
 use crate::local;
 use crate::service_definition::{CheckDefinition, RawDefinition};
@@ -33,7 +33,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+pub(super) fn run(args: &[String], io: &mut Io<'_>, binary: &Binary) -> CommandResult {
     let normal = flags::normalise(args, &Flags::command(), super::agent::kind)
         .map_err(|error| flags::explain::<Flags>("validate", &error))?;
     let flags: Flags = flags::parse_normal(&normal)?;
@@ -76,7 +76,7 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     check_start(&loaded.config).map_err(Failure::because("Config validation failed"))?;
     if let Some(file) = &flags.report {
-        write_text(file, &version::document().to_string())?;
+        write_text(file, &version::document(binary).to_string())?;
     }
     if flags.quiet != Some(true) {
         for warning in loaded
@@ -217,7 +217,11 @@ mod tests {
             input: &mut std::io::empty(),
             env: &|_| None,
         };
-        match run(&[file.display().to_string()], &mut io) {
+        match run(
+            &[file.display().to_string()],
+            &mut io,
+            &Binary::WITHOUT_DAEMON,
+        ) {
             Ok(_) => None,
             Err(Failure::Message(text)) => Some(text),
             Err(other) => panic!("{other:?}"),
@@ -296,7 +300,7 @@ mod tests {
             input: &mut std::io::empty(),
             env: &|_| None,
         };
-        let result = run(&args, &mut io);
+        let result = run(&args, &mut io, &Binary::WITHOUT_DAEMON);
         let report = std::fs::read_to_string(report).unwrap_or_default();
         assert_eq!(result.is_ok(), report.starts_with('{'), "{report}");
         report

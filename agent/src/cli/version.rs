@@ -3,9 +3,10 @@
 use clap::Parser;
 use serde_json::{Value, json};
 
-use super::{CommandResult, Failure, Io, flags};
-pub use crate::{AGENT_VERSION, BUILD_DATE};
-use crate::{PRODUCT, REVISION, VERSION, formats};
+use super::{Binary, CommandResult, Failure, Io, flags};
+use crate::formats;
+pub use agent_types::version::AGENT_VERSION;
+use agent_types::version::{PRODUCT, UNKNOWN_BUILD_DATE, VERSION};
 
 /// Lowest, default and highest version of Consul's gossip protocol that is supported.
 pub const PROTOCOLS: (u8, u8, u8) = (2, 2, 3);
@@ -19,7 +20,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+pub(super) fn run(args: &[String], io: &mut Io<'_>, binary: &Binary) -> CommandResult {
     let flags: Flags = flags::parse("version", args)?;
     let (min, default, max) = PROTOCOLS;
     match flags.format.as_str() {
@@ -29,11 +30,11 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
                 io.out,
                 "{PRODUCT} {AGENT_VERSION} (compatible with Consul's API 1.19; independent of HashiCorp)"
             )?;
-            if !REVISION.is_empty() {
-                writeln!(io.out, "Revision {REVISION}")?;
+            if !binary.revision.is_empty() {
+                writeln!(io.out, "Revision {}", binary.revision)?;
             }
-            if option_env!("AGENT_BUILD_DATE").is_some() {
-                writeln!(io.out, "Build Date {BUILD_DATE}")?;
+            if binary.build_date != UNKNOWN_BUILD_DATE {
+                writeln!(io.out, "Build Date {}", binary.build_date)?;
             }
             writeln!(
                 io.out,
@@ -41,7 +42,7 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             )?;
         }
         "json" => {
-            let version = document();
+            let version = document(binary);
             let mut text = Vec::new();
             let indent = serde_json::ser::PrettyFormatter::with_indent(b"   ");
             let mut serializer = serde_json::Serializer::with_formatter(&mut text, indent);
@@ -60,13 +61,13 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
 
 /// The version as JSON. Not in Consul: `Release`, the version of this binary, and `Formats`, those of the formats that it
 /// understands.
-pub(super) fn document() -> Value {
+pub(super) fn document(binary: &Binary) -> Value {
     let (min, default, max) = PROTOCOLS;
     json!({
         "Version": VERSION,
-        "Revision": REVISION,
+        "Revision": binary.revision,
         "Prerelease": "",
-        "BuildDate": BUILD_DATE,
+        "BuildDate": binary.build_date,
         "RPC": {"Default": default, "Min": min, "Max": max},
         "Release": AGENT_VERSION,
         "Formats": formats::understood(),

@@ -181,8 +181,9 @@ fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{load_text, load_with};
     use super::*;
+    use crate::config::testing::load_text;
+    use crate::config::tests::load_with;
 
     #[test]
     fn hcl_and_json_have_the_same_sinks() {

@@ -67,7 +67,7 @@ pub(super) fn intention_policy(layer: &Layer) -> Result<Option<DefaultPolicy>, E
 mod tests {
     use std::time::Duration;
 
-    use super::super::{Loaded, tests::load_text};
+    use super::super::{Loaded, testing::load_text};
     use super::*;
 
     fn loaded(block: &str) -> Result<Loaded, Error> {

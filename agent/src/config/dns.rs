@@ -178,7 +178,7 @@ fn recursors(layer: &Layer) -> Result<Vec<SocketAddr>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::tests::load_text;
+    use crate::config::testing::load_text;
 
     fn settings(text: &str) -> Result<(Dns, Vec<String>), Error> {
         let text = format!("data_dir = \"/d\"\nbind_addr = \"127.0.0.1\"\n{text}");

@@ -77,7 +77,7 @@ pub(super) fn plaintext_port(
 
 #[cfg(test)]
 mod tests {
-    use crate::config::tests::load_text;
+    use crate::config::testing::load_text;
     use crate::config::{FlagSettings, Loaded, load};
 
     const CERTIFICATE: &str = r#"tls { defaults { cert_file = "c" key_file = "k" } }"#;
@@ -104,7 +104,7 @@ mod tests {
             let mut flags = FlagSettings::default();
             flags.layer.dev = Some(true);
             flags.hcl.push(text.to_owned());
-            let config = load(&[], &flags, &crate::config::tests::machine())
+            let config = load(&[], &flags, &crate::config::testing::machine())
                 .unwrap()
                 .config;
             assert_eq!(config.ports.grpc, wanted, "{text}");

@@ -104,7 +104,7 @@ fn max_burst(value: Option<Number>) -> Result<u32, Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::load_text;
+    use super::super::testing::load_text;
     use super::*;
 
     fn rates(block: &str) -> Result<Rates, String> {

@@ -1,6 +1,7 @@
 use super::layer::Number;
 use agent_types::document;
 
+use super::testing::{file, load_text, machine};
 use super::*;
 use proptest::prelude::*;
 
@@ -8,32 +9,6 @@ mod errors;
 mod keys;
 mod services;
 mod sources;
-
-pub(super) fn machine() -> Machine {
-    Machine {
-        hostname: "host".into(),
-        private_ipv4: vec!["10.0.0.1".parse().expect("valid")],
-        public_ipv6: Vec::new(),
-        network: Default::default(),
-        temporary_dir: "/tmp/dev".into(),
-    }
-}
-
-fn file(name: &str, text: &str) -> SourceFile {
-    SourceFile {
-        name: name.into(),
-        format: match name.ends_with(".json") {
-            true => Format::Json,
-            false => Format::Hcl,
-        },
-        text: text.into(),
-    }
-}
-
-/// Loads a file, for a machine without interfaces.
-pub(crate) fn load_text(name: &str, text: &str) -> Result<Loaded, Error> {
-    load(&[file(name, text)], &FlagSettings::default(), &machine())
-}
 
 /// Loads a valid configuration with additional JSON keys.
 pub(super) fn load_with(more: &str) -> Result<Loaded, Error> {

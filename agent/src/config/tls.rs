@@ -226,7 +226,7 @@ fn version(name: &str, text: Option<&str>) -> Result<TlsVersion, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::tests::load_text;
+    use crate::config::testing::load_text;
 
     fn tls(text: &str) -> Result<Tls, String> {
         let text = format!("data_dir = \"/d\" bind_addr = \"127.0.0.1\" {text}");

@@ -122,8 +122,9 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{load_text, load_with};
     use super::*;
+    use crate::config::testing::load_text;
+    use crate::config::tests::load_with;
 
     fn refused(more: &str) -> String {
         load_with(more).unwrap_err().message()

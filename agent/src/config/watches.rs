@@ -171,8 +171,9 @@ fn http_handler(layer: &HttpHandlerLayer) -> Result<HttpHandler, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{load_text, load_with};
     use super::*;
+    use crate::config::testing::load_text;
+    use crate::config::tests::load_with;
 
     #[test]
     fn watches_have_consuls_keys() {

@@ -114,7 +114,7 @@ fn for_token(
     let aside = is_due
         .then(|| move_all(data_dir, keyrings, &format!("{token}-{unix_ms}")))
         .transpose()?;
-    super::shortage::retry(|| fs::File::create(&marker))?;
+    agent_env::startup::retry(|| fs::File::create(&marker))?;
     fs::File::open(data_dir)?.sync_all()?;
     Ok(aside)
 }

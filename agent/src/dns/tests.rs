@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::server::{Transport, read};
 use super::*;
-use crate::config::tests::load_text;
+use crate::config::testing::load_text;
 use crate::metrics::{self, Metrics};
 use crate::rpc::Consistency;
 use agent_env::Env;

@@ -45,7 +45,6 @@ pub(super) mod datacenter;
 pub(super) mod dispatch;
 pub(super) mod gzip;
 pub(super) mod http1;
-pub(super) mod in_process;
 pub(super) mod listen;
 mod parameters;
 pub(super) mod restrictions;
@@ -251,7 +250,11 @@ impl<A: Api> Server<A> {
     pub(super) fn connection_permit(&self, from: SocketAddr) -> Option<ConnectionPermit> {
         let max = self.context.settings.http_max_conns_per_client;
         // Unix sockets have no client address to count by; the file's permissions restrict them.
-        let max = if from == listen::NO_ADDRESS { 0 } else { max };
+        let max = if from == agent_env::NO_ADDRESS {
+            0
+        } else {
+            max
+        };
         self.context.seats.take(from.ip(), max)
     }
 
@@ -342,7 +345,7 @@ impl<A: Api> Server<A> {
             let response = wrong_method(request.method.as_str(), endpoint.methods);
             return at_once(now(response));
         };
-        let ip = (from != listen::NO_ADDRESS).then_some(from.ip());
+        let ip = (from != agent_env::NO_ADDRESS).then_some(from.ip());
         if let Err(error) = restrictions::check_write(self.settings(), &request.method, ip) {
             return at_once(now(error));
         }

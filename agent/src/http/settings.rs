@@ -278,7 +278,7 @@ pub(crate) fn debug_config(config: &Config, node_id: Uuid, build: Build) -> Valu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::tests::load_text;
+    use crate::config::testing::load_text;
 
     #[test]
     fn settings_follow_the_configuration() {

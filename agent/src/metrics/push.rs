@@ -196,8 +196,7 @@ mod tests {
 
     use super::super::Settings;
     use super::*;
-    use crate::http::InProcess;
-    use agent_env::SystemClock;
+    use agent_env::{InProcess, SystemClock};
 
     #[tokio::test(start_paused = true)]
     async fn sink_that_reads_nothing_loses_pushes_and_is_connected_again() {

@@ -633,7 +633,7 @@ fn tags(config: &Config, node_id: Uuid) -> Tags {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::tests::load_text;
+    use crate::config::testing::load_text;
 
     /// A tag that is not in the list would be in use without anybody knowing that a downgrade is impossible.
     #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::*;
-use crate::config::tests::load_text;
+use crate::config::testing::load_text;
 use agent_gossip::Status;
 use agent_raft::Role;
 use agent_raft::transport;

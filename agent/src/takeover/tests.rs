@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::consul_raft::{ConsulRaft, sample};
 use super::plan::{Fence, Server};
 use super::*;
-use crate::config::tests::load_text;
+use crate::config::testing::load_text;
 
 const SNAPSHOT: &[u8] = include_bytes!("../../../tests/consul-snapshots/with-acls.snap");
 

@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
 use crate::config::Config;
-use crate::config::tests::load_text;
+use crate::config::testing::load_text;
 use agent_client::Client;
 use agent_client::tls::ClientTls;
 use agent_client::tls::issue::{Authority, Names, Pair, authority, certificate};

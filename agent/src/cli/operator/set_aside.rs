@@ -11,7 +11,6 @@ use crate::cli::api::ApiFlags;
 use crate::cli::leave::check_node;
 use crate::cli::status::{self, Diagnosis};
 use crate::cli::{CommandResult, Failure, Io, flags, ignored};
-use crate::daemon::lock_data_dir;
 use crate::data_dir;
 use agent_client::Client;
 use agent_env::Env;
@@ -115,9 +114,9 @@ fn danger(diagnosis: &Diagnosis) -> Option<&'static str> {
 
 async fn lock(directory: &Path, deadline: Instant) -> Result<agent_env::FileLock, Failure> {
     loop {
-        match lock_data_dir(directory, "stop it, or add -node=NAME") {
+        match data_dir::lock(directory, "stop it, or add -node=NAME") {
             Err(_) if Instant::now() < deadline => sleep(LOCK_INTERVAL).await,
-            result => return result.map_err(crate::cli::agent::startup_failure),
+            result => return result.map_err(Failure::from),
         }
     }
 }

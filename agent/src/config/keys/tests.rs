@@ -3,7 +3,8 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::config::Config;
 use crate::config::layer::{Layer, Merge as _};
-use crate::config::tests::{load_text, load_with};
+use crate::config::testing::load_text;
+use crate::config::tests::load_with;
 use agent_types::document;
 
 /// The configuration of a file with additional JSON keys, and its warnings.

@@ -569,25 +569,3 @@ fn unknown_keys_are_fatal_in_every_block() {
         assert!(text.contains("zz"), "{block}: {text}");
     }
 }
-
-/// The flags of `consul agent`.
-const FLAGS: &str = "advertise advertise-wan allow-write-http-from alt-domain auto-reload-config bind bootstrap \
-    bootstrap-expect check_output_max_size client config-dir config-file config-format data-dir datacenter \
-    default-query-time dev disable-host-node-id disable-keyring-file dns-port domain enable-local-script-checks \
-    enable-script-checks encrypt grpc-port grpc-tls-port hcl http-port https-port join join-wan log-file log-json \
-    log-level log-rotate-bytes log-rotate-duration log-rotate-max-files max-query-time node node-id node-meta \
-    non-voting-server pid-file primary-gateway protocol raft-protocol read-replica recursor rejoin retry-interval \
-    retry-interval-wan retry-join retry-join-wan retry-max retry-max-wan segment serf-lan-allowed-cidrs serf-lan-bind \
-    serf-lan-port serf-wan-allowed-cidrs serf-wan-bind serf-wan-port server server-port syslog ui ui-content-path \
-    ui-dir default-intention-policy";
-
-#[test]
-fn every_flag_of_consul_is_known() {
-    let help = crate::cli::help_of("agent");
-    for flag in FLAGS.split_whitespace() {
-        let shown = help.contains(&format!("  -{flag}"));
-        // Two names of the same flag share a line.
-        let known = shown || table::flag(flag).is_some() || flag == "config-dir";
-        assert!(known, "-{flag}");
-    }
-}

@@ -88,6 +88,10 @@ impl MemberView {
 /// `GET /v1/agent/self`.
 pub(crate) fn self_<A: Api>(server: &Server<A>, request: &Request) -> Response {
     let settings = server.settings();
+    let mut stats = server.api().info();
+    if let Some(build) = stats.get_mut("build") {
+        build.insert("revision".to_owned(), settings.build.revision.to_owned());
+    }
     let view = SelfView {
         config: ConfigView {
             datacenter: &settings.datacenter,
@@ -102,7 +106,7 @@ pub(crate) fn self_<A: Api>(server: &Server<A>, request: &Request) -> Response {
         debug_config: server.process().debug_config(settings),
         coord: server.api().coordinate(),
         member: MemberView::of(&server.api().local_member()),
-        stats: server.api().info(),
+        stats,
         meta: server.api().meta(),
         xds: xds_view(settings),
     };

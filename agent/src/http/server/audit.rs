@@ -14,12 +14,12 @@ use uuid::Uuid;
 
 use super::Server;
 use super::http1::{Http1Stream, RequestHead};
-use super::listen::NO_ADDRESS;
 use crate::http::Api;
 use crate::http::request::Params;
 use crate::http::response::Response;
 use crate::log::audit::{AuditLog, timestamp};
 use agent_env::Env;
+use agent_env::NO_ADDRESS;
 use identity::{Identities, Identity};
 pub(super) use redact::path_for_log;
 

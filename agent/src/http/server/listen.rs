@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use tokio::net::UnixListener;
 
 use crate::config::HttpAddress;
-use agent_env::{BoxStream, Listener, Net, RetryingListener};
+use agent_env::{BoxStream, Listener, NO_ADDRESS, Net, RetryingListener};
 
 /// The API cannot listen on an address.
 #[derive(Debug, thiserror::Error)]
@@ -56,10 +56,6 @@ pub struct UnixSocket {
     listener: UnixListener,
     path: PathBuf,
 }
-
-/// The client address of connections over a Unix socket, which have none.
-pub(crate) const NO_ADDRESS: SocketAddr =
-    SocketAddr::new(std::net::IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 
 impl UnixSocket {
     /// Listens on `path`. Replaces the socket of a process that no longer runs.

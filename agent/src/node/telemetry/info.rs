@@ -43,7 +43,6 @@ pub(in crate::node) fn info(node: &Node) -> BTreeMap<String, Block> {
             "build".to_owned(),
             block([
                 ("prerelease", String::new()),
-                ("revision", crate::REVISION.to_owned()),
                 ("version", crate::VERSION.to_owned()),
                 (
                     "version_metadata",

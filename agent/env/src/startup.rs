@@ -1,11 +1,13 @@
-//! Waits out a shortage of disk space, descriptors or threads while the agent starts. An exit would only make the
+//! Errors of the operating system while a process starts.
+//!
+//! A shortage of disk space, descriptors or threads is waited out. An exit would only make the
 //! service manager start it again and again, with longer pauses each time.
 
 use std::error::Error;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
-use agent_env::{Shortage, doubled};
+use crate::{Shortage, doubled};
 
 /// First and longest pause between attempts. An attempt may load the whole state.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -16,7 +18,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Repeats a step of the start while it fails for a shortage. Blocks, and reports to stderr, because there may be no log
 /// yet.
-pub(super) fn retry<T, E: Error + 'static>(mut step: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+pub fn retry<T, E: Error + 'static>(mut step: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     let mut attempts = Attempts::default();
     loop {
         let error = match step() {
@@ -32,7 +34,7 @@ pub(super) fn retry<T, E: Error + 'static>(mut step: impl FnMut() -> Result<T, E
 }
 
 /// As [`retry`] for a step that runs in the runtime, and reports to the log.
-pub(super) async fn retry_async<T, E: Error + 'static>(
+pub async fn retry_async<T, E: Error + 'static>(
     step: impl AsyncFn() -> Result<T, E>,
 ) -> Result<T, E> {
     let mut attempts = Attempts::default();
@@ -47,6 +49,20 @@ pub(super) async fn retry_async<T, E: Error + 'static>(
             None => return Err(error),
         }
     }
+}
+
+/// What to do if the cause of `error` is a denied permission on a file.
+pub fn permission_remedy(error: &(dyn Error + 'static)) -> Option<String> {
+    let mut causes = std::iter::successors(Some(error), |&cause| cause.source());
+    let cause = causes.find_map(|cause| cause.downcast_ref::<io::Error>())?;
+    let user = rustix::process::geteuid().as_raw();
+    let group = rustix::process::getegid().as_raw();
+    (cause.kind() == io::ErrorKind::PermissionDenied).then(|| {
+        format!(
+            "The agent runs as user {user} and group {group}: give them access, \
+             for example with `chown -R {user}:{group}` on the directory."
+        )
+    })
 }
 
 #[derive(Default)]

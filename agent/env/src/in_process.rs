@@ -8,8 +8,10 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use tokio::sync::mpsc;
 
-use super::listen::NO_ADDRESS;
-use agent_env::{BoxStream, Datagrams, Listener, Net};
+use crate::{BoxStream, Datagrams, Listener, Net};
+
+/// The client address of connections within the process or over a Unix socket, which have none.
+pub const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 
 /// Bytes that one side may send before the other one reads them.
 const BUFFER_BYTES: usize = 64 << 10;

@@ -1,0 +1,19 @@
+//! The name and the versions that an agent reports.
+
+/// Name of the product.
+pub const PRODUCT: &str = "consulcluster";
+
+/// Gossip tag with the version of the agent itself. Agents before 0.3.0 do not have it.
+pub const RELEASE_TAG: &str = "release";
+
+/// The version of Consul whose API, flags and output this program matches, as programs that parse it expect it.
+pub const VERSION: &str = "1.19.0";
+
+/// The `build` tag of members.
+pub const BUILD: &str = "1.19.0:";
+
+/// Version of this program itself.
+pub const AGENT_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The build date of a binary that was built without git.
+pub const UNKNOWN_BUILD_DATE: &str = "1970-01-01T00:00:00Z";
